@@ -7,19 +7,20 @@ import StateFiles
 import SystemIO
 import Workloads
 
-extension StateContents.Kind: ExpressibleByArgument {}
+extension StateLogContents.ConsistencyMode: ExpressibleByArgument {}
 
 /// Writes a replica's contents as the initial contents of another state store.
 struct InitialState {
-    let kind: StateContents.Kind
+    let kind: StateLogContents.ConsistencyMode
     /// The replica group that the new files belong to.
-    let files: StateGroup
+    let files: StateGroupID
     var hasUsers = true
 
     /// Writes `contents` to the new replica's log.
     ///
     /// - Parameter parent: the parent of the replica's directory.
-    func write(_ contents: StateContents, to log: inout SynchronousStateLog, beneath parent: String) throws {
+    func write(_ contents: StateLogContents, to log: inout SynchronousStateLog, beneath parent: String) throws
+    {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         let seed = UInt64.random(in: .min ... .max)
         let name: [UInt8]
@@ -29,10 +30,11 @@ struct InitialState {
                 fix: "check the disk")
         }
         func take(_ group: UInt64) throws {
-            let taken: StateContents
+            let taken: StateLogContents
             do {
                 taken = try contents.converted(
-                    as: kind, name: name, files: files, group: group, at: now, seed: seed, hasUsers: hasUsers)
+                    to: kind, name: name, fileGroup: files, raftGroup: group, at: now, seed: seed,
+                    includesUsers: hasUsers)
             } catch {
                 throw CommandError("cannot read the state: \(error)", fix: "update mesh")
             }
@@ -45,18 +47,18 @@ struct InitialState {
 
 extension SynchronousStateLog {
     /// Writes all contents, and closes the log cleanly.
-    mutating func writeAndClose(_ contents: StateContents) throws(CommandError) {
+    mutating func writeAndClose(_ contents: StateLogContents) throws(CommandError) {
         if !contents.chunks.isEmpty { try restore(contents.chunks) }
         for record in contents.records { try append(record.payload, type: record.type) }
         try close()
     }
 }
 
-extension StateGroup {
+extension StateGroupID {
     /// Returns the replica group that a workload's state files of this kind must have in this host's trust domain.
     static func expected(
-        of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
-    ) throws(CommandError) -> StateGroup {
+        of workload: WorkloadName, _ kind: StateLogContents.ConsistencyMode, _ paths: MeshPaths
+    ) throws(CommandError) -> StateGroupID {
         guard FileStatus(paths.trustBundleFile) != nil else {
             throw CommandError(
                 "there is no trust domain in \(paths.state) yet, and replicated state requires one",
@@ -66,7 +68,7 @@ extension StateGroup {
         let bytes = try FileContent.read(
             paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1)
         guard let bundle = try? TrustBundle(canonical: bytes),
-            let group = StateGroup(
+            let group = StateGroupID(
                 kind == .strong
                     ? ReplicaGroupID.strong(of: workload, in: bundle.id)
                     : ReplicaGroupID.eventual(of: workload, in: bundle.id))

@@ -29,7 +29,7 @@ struct StateExportCommand: Command {
         let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
         // Verify that the directory holds a state store before locking it. The user may have named any directory, and locking
         // creates a file in it and restricts the directory's mode.
-        guard try StateReport(reading: slot).group != nil else {
+        guard try StateVerificationReport(reading: slot).group != nil else {
             throw CommandError(
                 "\(slot) contains no readable state", fix: "see `mesh state verify \(subject)`",
                 exitCode: 2)
@@ -38,9 +38,9 @@ struct StateExportCommand: Command {
         do { directory = try StateDirectory(path: slot) } catch {
             throw CommandError(error)
         }
-        let contents: StateContents
+        let contents: StateLogContents
         do {
-            contents = try StateVerifier.contents { operation throws(DiskFailure) in
+            contents = try StateDirectoryVerifier.readContents { operation throws(DiskFailure) in
                 try directory.perform(operation)
             }
         } catch {
@@ -52,7 +52,7 @@ struct StateExportCommand: Command {
         for record in contents.records {
             writer.append(record: record.payload, type: record.type, sequence: record.sequence)
         }
-        writer.end()
+        writer.appendEndFrame()
         let bytes = writer.takeBytes()
         try StateExportFile.write(bytes, to: file)
         let json = JSON.object([

@@ -17,7 +17,7 @@ enum StateExportFile {
         }
     }
 
-    static func read(_ path: String) throws(CommandError) -> StateContents {
+    static func read(_ path: String) throws(CommandError) -> StateLogContents {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else {
             throw CommandError(
@@ -26,16 +26,16 @@ enum StateExportFile {
         }
         defer { close(file) }
         // Check the header first: the file may be anything, of any size.
-        var bytes = try FileContent.read(file, named: path, atMost: StateHeader.bytes)
-        guard let header = StateHeader(bytes), header.kind == .export else {
+        var bytes = try FileContent.read(file, named: path, atMost: StateFileHeader.bytes)
+        guard let header = StateFileHeader(bytes), header.kind == .export else {
             throw CommandError(
                 "\(path) is not a state export", fix: "specify a file created by mesh state export",
                 exitCode: 2)
         }
         var reader = StateExportReader()
-        var contents = StateContents(group: header.group)
+        var contents = StateLogContents(group: header.group)
         while !bytes.isEmpty {
-            reader.add(bytes)
+            reader.appendInput(bytes)
             do {
                 while let item = try reader.next() {
                     switch item {
@@ -48,7 +48,7 @@ enum StateExportFile {
             } catch { throw damaged(path, error) }
             bytes = try FileContent.read(file, named: path, atMost: 1 << 20)
         }
-        do { try reader.finish() } catch { throw damaged(path, error) }
+        do { try reader.verifyComplete() } catch { throw damaged(path, error) }
         return contents
     }
 

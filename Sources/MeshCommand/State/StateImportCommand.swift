@@ -44,7 +44,7 @@ struct StateImportCommand: Command {
     var withoutUsers = false
 
     @Option(help: "strong or eventual, to match the workload's config (default: as exported).")
-    var consistency: StateContents.Kind?
+    var consistency: StateLogContents.ConsistencyMode?
 
     @OptionGroup var options: ReportOptions
 
@@ -53,8 +53,8 @@ struct StateImportCommand: Command {
         let workload = try StateSubject(subject, in: paths).workload()
         let contents = try StateExportFile.read(file)
         let kind = consistency ?? contents.kind
-        let group = try StateGroup.expected(of: workload, kind, paths)
-        let home = try StateGroup.expected(of: workload, contents.kind, paths)
+        let group = try StateGroupID.expected(of: workload, kind, paths)
+        let home = try StateGroupID.expected(of: workload, contents.kind, paths)
         guard adopt || contents.group == home else {
             throw CommandError(
                 "\(file) is the state of another workload or trust domain, group \(contents.group)",
@@ -84,11 +84,11 @@ struct StateImportCommand: Command {
     }
 
     private func renewed(
-        _ contents: StateContents, _ directory: StateDirectory
-    ) throws(CommandError) -> StateContents {
+        _ contents: StateLogContents, _ directory: StateDirectory
+    ) throws(CommandError) -> StateLogContents {
         let seed = UInt64.random(in: .min ... .max)
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
-        do { return try contents.reimported(as: directory.replicaName(), at: now, seed: seed) } catch {
+        do { return try contents.reimported(asReplica: directory.replicaName(), at: now, seed: seed) } catch {
             throw CommandError(
                 "cannot import \(file) into the replicated state: \(error)",
                 fix: "update mesh, or check the disk")

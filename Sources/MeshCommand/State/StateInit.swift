@@ -31,7 +31,7 @@ struct StateInit: Command {
         do {
             // Opening a `StateDirectory` creates the directory and its parents.
             _ = try StateDirectory(path: directory)
-            isNew = try RaftGroupFile.allowFounding(in: directory)
+            isNew = try RaftGroupFile.allowGroupCreation(in: directory)
         } catch {
             throw CommandError(error)
         }

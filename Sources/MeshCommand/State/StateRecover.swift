@@ -36,7 +36,7 @@ struct StateRecover: Command {
         let paths = options.directories.paths
         let text = StateSubject(subject, in: paths)
         let workload = try text.workload()
-        let files = try StateGroup.expected(of: workload, .strong, paths)
+        let files = try StateGroupID.expected(of: workload, .strong, paths)
         let slots = try text.replicaDirectories()
         let (slot, contents, end) = try mostRecentReplica(of: slots, files)
         let location = "entry \(end.index) of term \(end.term)"
@@ -60,15 +60,15 @@ struct StateRecover: Command {
     }
 
     private func mostRecentReplica(
-        of slots: [String], _ files: StateGroup
-    ) throws(CommandError) -> (String, StateContents, RaftPosition) {
-        var best: (String, StateContents, RaftPosition)?
+        of slots: [String], _ files: StateGroupID
+    ) throws(CommandError) -> (String, StateLogContents, RaftLogPosition) {
+        var best: (String, StateLogContents, RaftLogPosition)?
         for slot in slots {
             let directory: StateDirectory
             do { directory = try StateDirectory(path: slot) } catch {
                 throw CommandError(error)
             }
-            let found = try? StateVerifier.contents { operation throws(DiskFailure) in
+            let found = try? StateDirectoryVerifier.readContents { operation throws(DiskFailure) in
                 try directory.perform(operation)
             }
             guard let found, found.group == files, let end = found.lastRaftPosition else { continue }

@@ -22,7 +22,7 @@ struct StateRepair: Command {
 
     func makeOutput() throws -> CommandOutput {
         let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
-        guard let group = try StateReport(reading: slot).group else {
+        guard let group = try StateVerificationReport(reading: slot).group else {
             throw CommandError(
                 "\(slot) holds no state", fix: "specify another workload or directory", exitCode: 2)
         }

@@ -2,12 +2,12 @@ import HostSupport
 import ReplicatedState
 import StateFiles
 
-extension StateReport {
+extension StateVerificationReport {
     /// Reads a replica's directory without changing it.
     init(reading directory: String) throws(CommandError) {
         do {
             let files = try StateDirectory(reading: directory)
-            self = try StateVerifier.report { operation throws(DiskFailure) in
+            self = try StateDirectoryVerifier.verifyDirectory { operation throws(DiskFailure) in
                 try files.perform(operation)
             }
         } catch {

@@ -42,11 +42,11 @@ struct StateVerify: Command {
 /// The result of verifying a replica's directory.
 struct StateVerdict {
     private let directory: String
-    private let report: StateReport
+    private let report: StateVerificationReport
 
     init(_ directory: String) throws(CommandError) {
         self.directory = directory
-        report = try StateReport(reading: directory)
+        report = try StateVerificationReport(reading: directory)
     }
 
     /// Whether the directory contains a state store. A rejected launch leaves a directory without one.

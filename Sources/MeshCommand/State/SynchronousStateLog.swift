@@ -42,7 +42,7 @@ struct SynchronousStateLog {
 
     mutating func append(_ payload: [UInt8], type: UInt8) throws(CommandError) {
         do {
-            if log.rejectionReason(of: payload.count) != nil { try flush() }
+            if log.rejectionReason(forPayloadSize: payload.count) != nil { try flush() }
             _ = try log.append(payload, type: type)
         } catch let error as StateLogError {
             throw CommandError(

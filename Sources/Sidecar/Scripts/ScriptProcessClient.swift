@@ -26,9 +26,9 @@ final class ScriptProcessClient: ScriptEngine {
     private var deadline = MonotonicTime(nanoseconds: 0)
     /// The source code of each function library that the script process has loaded, keyed by name.
     private var libraries: [ByteString: ByteString] = [:]
-    private var waiting: WaitingClients?
+    private var waiting: ClientsWaitingForScript?
     /// Called about every 20 ms while a script runs, with the clients that are waiting for the script to finish.
-    var meanwhile: ((WaitingClients, MonotonicTime) -> Void)?
+    var meanwhile: ((ClientsWaitingForScript, MonotonicTime) -> Void)?
 
     /// Creates an engine. The script process starts on first use.
     ///
@@ -56,7 +56,7 @@ final class ScriptProcessClient: ScriptEngine {
 
     // MARK: ScriptEngine conformance
 
-    func setWaitingClients(_ clients: WaitingClients?) {
+    func setWaitingClients(_ clients: ClientsWaitingForScript?) {
         waiting = clients
         if let clients { meanwhile?(clients, MonotonicTime.current()) }
     }
@@ -103,7 +103,7 @@ final class ScriptProcessClient: ScriptEngine {
     }
 
     func runScript(
-        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        _ script: ScriptSource, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8] {
         var body: [UInt8] = [version == 3 ? 1 : 0]

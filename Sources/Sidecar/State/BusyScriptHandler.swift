@@ -14,7 +14,7 @@ final class BusyScriptHandler {
     private static let noticeDelay = MonotonicTime.Duration.milliseconds(20)
     private static let noticeInterval = MonotonicTime.Duration.milliseconds(250)
     private static let lookInterval = MonotonicTime.Duration.milliseconds(20)
-    private static let reply: [UInt8] = Array("-\(WaitingClients.refusal)\r\n".utf8)
+    private static let reply: [UInt8] = Array("-\(ClientsWaitingForScript.refusal)\r\n".utf8)
 
     private let loop: StateEventLoop
     private let reporter: StateReporter
@@ -33,7 +33,7 @@ final class BusyScriptHandler {
     }
 
     /// Notifies followers and refuses waiting clients as needed. Called repeatedly while a script runs.
-    func pollDuringScript(waitingClients clients: WaitingClients, at now: MonotonicTime) {
+    func pollDuringScript(waitingClients clients: ClientsWaitingForScript, at now: MonotonicTime) {
         let duration: MonotonicTime.Duration = now - (since ?? now)
         since = since ?? now
         guard duration >= BusyScriptHandler.noticeDelay, now >= nextLook else { return }
@@ -89,7 +89,8 @@ final class BusyScriptHandler {
         guard Poll.pendingEvents(of: .output(socket)) == POLLOUT else { return }
         var input = [UInt8](repeating: 0, count: StateEventLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
-        let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(WaitingClients.rejectableRequests)
+        let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(
+            ClientsWaitingForScript.requestsToRejectAsBusy)
         guard requests > 0 else { return }
         let replies = [UInt8](repeatElement(BusyScriptHandler.reply, count: requests).joined())
         guard recv(socket, &input, bytes, 0) == bytes,

@@ -55,7 +55,7 @@ final class LocalStateReplica {
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
-            bootstrap = try RaftGroupFile.startupRole(in: directory, of: slot.name, mayFound: mayFound)
+            bootstrap = try RaftGroupFile.startupRole(in: directory, of: slot.name, mayCreateGroup: mayFound)
         } catch {
             throw SystemError(
                 "cannot determine the state store's cluster membership: \(error.stage)", code: error.code)
@@ -72,8 +72,8 @@ final class LocalStateReplica {
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
-            let eventual = StateGroup(ReplicaGroupID.eventual(of: driver.workload, in: domain)),
-            let strong = StateGroup(ReplicaGroupID.strong(of: driver.workload, in: domain))
+            let eventual = StateGroupID(ReplicaGroupID.eventual(of: driver.workload, in: domain)),
+            let strong = StateGroupID(ReplicaGroupID.strong(of: driver.workload, in: domain))
         else { return }
         let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
         state.sendSettings(
@@ -164,7 +164,8 @@ final class LocalStateReplica {
     }
 
     private func markRaftGroupCreated() {
-        do { try RaftGroupFile.confirmFounded(in: driver.paths.stateDataDirectory(driver.workload)) } catch {
+        do { try RaftGroupFile.markGroupCreated(in: driver.paths.stateDataDirectory(driver.workload)) } catch
+        {
             driver.logger.warning("cannot save the state store's cluster membership: \(error)")
         }
     }

@@ -51,7 +51,7 @@ final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Se
         }
         engine.meanwhile = scripts.pollDuringScript
         self.replica.setScriptEngine(engine)
-        if let pulse { self.replica.registerKeepalive { pulse.setKeepalive($0) } }
+        if let pulse { self.replica.setKeepaliveHandler { pulse.setKeepalive($0) } }
         do {
             disk = try StateDiskThread(directory: around.directory) { [weak loop] outcome, duration in
                 loop?.post(isUrgent: false) { [weak self] in
@@ -59,7 +59,8 @@ final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Se
                     self?.handle(outcome, after: duration)
                 }
             }
-            let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in loop?.post { job.finish() }
+            let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in
+                loop?.post { job.markDone() }
             }
             workers = (
                 try BackgroundJobThread(named: "mesh-state-work", deliver: deliver),
@@ -84,7 +85,7 @@ final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Se
         loop.post { self.processRequests() }
     }
 
-    private func handle(_ outcome: DiskOutcome, after duration: MonotonicTime.Duration) {
+    private func handle(_ outcome: DiskJobOutcome, after duration: MonotonicTime.Duration) {
         lastDuration = duration
         withKeepalive { replica.handle(outcome, at: $0, effects: &effects) }
         performEffects()
@@ -136,14 +137,16 @@ final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Se
     func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
 
     func handleLoopIterationEnd() {
-        withKeepalive { replica.endTurn(at: $0, effects: &effects) }
+        withKeepalive { replica.endEventLoopTurn(at: $0, effects: &effects) }
         performEffects()
         reporter.flush()
         replica.takeOutput { client, bytes, closes in
             if !bytes.isEmpty { loop.write(bytes, to: client) }
             if closes { loop.closeAfterFlush(client) }
         }
-        for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.enqueue(job) }
+        for job in replica.takeBackgroundJobs() {
+            (job.isUrgent ? workers?.urgent : workers?.other)?.enqueue(job)
+        }
         pulse?.markIdle()
         scripts.handleLoopIterationEnd()
         if !scripts.postponed.isEmpty { loop.post { self.processRequests() } }
@@ -186,8 +189,9 @@ final class ReplicaDriver<Replica: SharedState>: AnyReplicaDriver, @unchecked Se
         case .listen: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
         case .adopt(let address):
             if let socket = reporter.channel.takeDescriptor() { loop.addConnection(socket, from: address) }
-        case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
-        case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
+        case .replicaUp(let peer): replica.handleReplicaConnected(peer, at: Now.current(), effects: &effects)
+        case .replicaDown(let peer):
+            replica.handleReplicaDisconnected(peer, at: Now.current(), effects: &effects)
         case .received(let message, let peer):
             withKeepalive { replica.receive(message, from: peer, at: $0, effects: &effects) }
         case .hear(let channel, let text): replica.deliverPublished(ByteString(text), on: ByteString(channel))

@@ -19,7 +19,7 @@ final class StateDiskThread: @unchecked Sendable {
     private var isEnded = false
 
     private var directory: StateDirectory?
-    private let deliver: @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
+    private let deliver: @Sendable (DiskJobOutcome, MonotonicTime.Duration) -> Void
 
     /// Starts the disk thread.
     ///
@@ -27,7 +27,8 @@ final class StateDiskThread: @unchecked Sendable {
     ///   - directory: the data directory, which no other code may use afterwards.
     ///   - deliver: called on the disk thread with each job's result and duration.
     init(
-        directory: StateDirectory, deliver: @escaping @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
+        directory: StateDirectory,
+        deliver: @escaping @Sendable (DiskJobOutcome, MonotonicTime.Duration) -> Void
     ) throws(SystemError) {
         self.directory = directory
         self.deliver = deliver
@@ -42,7 +43,7 @@ final class StateDiskThread: @unchecked Sendable {
     }
 
     /// Performs a job on the current thread. The results of all earlier jobs must already have been received.
-    func performOnCurrentThread(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
+    func performOnCurrentThread(_ job: DiskJob) -> (DiskJobOutcome, MonotonicTime.Duration) {
         guard let directory else {
             preconditionFailure("the state store's data directory was used after it was closed")
         }
@@ -51,7 +52,7 @@ final class StateDiskThread: @unchecked Sendable {
 
     private static func perform(
         _ job: DiskJob, in directory: StateDirectory
-    ) -> (DiskOutcome, MonotonicTime.Duration) {
+    ) -> (DiskJobOutcome, MonotonicTime.Duration) {
         let begun = MonotonicTime.current()
         let outcome = directory.perform(job)
         return (outcome, MonotonicTime.current() - begun)

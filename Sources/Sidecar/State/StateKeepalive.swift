@@ -1,4 +1,4 @@
-// Supplies keepalive messages on behalf of the state thread while it is running a long command (`GroupKeepalive`).
+// Supplies keepalive messages on behalf of the state thread while it is running a long command (`RaftKeepalive`).
 
 import Primitives
 import ReplicatedState
@@ -7,7 +7,7 @@ import Transport
 /// `@unchecked Sendable`: all state is accessed only under `lock`.
 final class StateKeepalive: @unchecked Sendable {
     private let lock = ThreadLock()
-    private var pulse: GroupKeepalive?
+    private var pulse: RaftKeepalive?
     /// When the state thread became too busy to send messages itself, or nil while it is idle.
     private var busySince: MonotonicTime?
     /// Whether the state thread is waiting for the disk.
@@ -15,7 +15,7 @@ final class StateKeepalive: @unchecked Sendable {
 
     // MARK: Called on the state thread
 
-    func setKeepalive(_ pulse: GroupKeepalive?) { lock.withLock { self.pulse = pulse } }
+    func setKeepalive(_ pulse: RaftKeepalive?) { lock.withLock { self.pulse = pulse } }
 
     func markBusy(at now: MonotonicTime) {
         lock.withLock {
@@ -34,7 +34,7 @@ final class StateKeepalive: @unchecked Sendable {
     func scriptBusyNotices(runningFor duration: MonotonicTime.Duration?) -> [(
         to: InstanceID, message: [UInt8]
     )] {
-        lock.withLock { pulse?.notices(ofScripts: duration) ?? [] }
+        lock.withLock { pulse?.busyNotices(scriptDuration: duration) ?? [] }
     }
 
     /// Records that the state thread has finished its work and is idle again.
@@ -51,7 +51,7 @@ final class StateKeepalive: @unchecked Sendable {
     func dueMessages(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
         lock.withLock {
             guard let pulse, let busySince else { return [] }
-            return pulse.messages(at: now, busySince: busySince, isAtDisk: isAtDisk)
+            return pulse.dueMessages(at: now, busySince: busySince, isWaitingForDisk: isAtDisk)
         }
     }
 }

@@ -13,9 +13,9 @@ struct StateProcessSettings: Equatable, Sendable {
     /// The data directory's path on the host, for use in messages.
     var path: String
     var replica: [UInt8]
-    var group: StateGroup
+    var group: StateGroupID
     /// The group ID that the files would have if they had been written in the other consistency mode (eventual or strong).
-    var otherGroup: StateGroup
+    var otherGroup: StateGroupID
     var configuration: WorkloadConfiguration.StateStoreSettings
     /// The address to which clients connect.
     var address: String
@@ -204,8 +204,8 @@ extension StateProcessSettings {
         configuration.replicas = try decodeNumberField(fields[6])
         self.init(
             workload: words[0], path: words[1], replica: fields[11],
-            group: try unwrapOrThrow(StateGroup(fields[12])),
-            otherGroup: try unwrapOrThrow(StateGroup(fields[13])), configuration: configuration,
+            group: try unwrapOrThrow(StateGroupID(fields[12])),
+            otherGroup: try unwrapOrThrow(StateGroupID(fields[13])), configuration: configuration,
             address: words[2],
             isStrong: words[8] == "true", founds: UInt64(words[7]), isGuest: words[9] == "true",
             isWitness: words[10] == "true")

@@ -33,9 +33,9 @@ package enum RaftGroupFile {
     ///   - replica: the name of the starting replica.
     ///   - mayFound: whether this host knows no other hosts.
     package static func startupRole(
-        in parent: String, of replica: [UInt8], mayFound: Bool
+        in parent: String, of replica: [UInt8], mayCreateGroup mayFound: Bool
     ) throws(StateDirectoryError) -> StartupRole {
-        try updateFile(parent) { (group, founder) in
+        try updateGroupFile(parent) { (group, founder) in
             guard let group else {
                 guard mayFound else { return (.unknown, nil) }
                 let new = randomGroupID()
@@ -51,15 +51,15 @@ package enum RaftGroupFile {
     }
 
     /// Records that the group is on its founder's disk.
-    package static func confirmFounded(in parent: String) throws(StateDirectoryError) {
-        _ = try updateFile(parent) { (group, founder) in
+    package static func markGroupCreated(in parent: String) throws(StateDirectoryError) {
+        _ = try updateGroupFile(parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
     /// Lets the next replica that starts on this host found a group. Returns false if a group exists.
-    package static func allowFounding(in parent: String) throws(StateDirectoryError) -> Bool {
-        try updateFile(parent) { (group, _) in
+    package static func allowGroupCreation(in parent: String) throws(StateDirectoryError) -> Bool {
+        try updateGroupFile(parent) { (group, _) in
             group == nil ? (.unknown, (randomGroupID(), nobody)) : (.joins, nil)
         } == .unknown
     }
@@ -72,13 +72,13 @@ package enum RaftGroupFile {
     ) throws -> UInt64 {
         let group = randomGroupID()
         try write(group)
-        _ = try updateFile(parent) { (_, _) in (.unknown, (group, begun)) }
+        _ = try updateGroupFile(parent) { (_, _) in (.unknown, (group, begun)) }
         return group
     }
 
     // MARK: Reading and writing the file
 
-    private static func updateFile(
+    private static func updateGroupFile(
         _ parent: String, _ decide: (UInt64?, String) -> (StartupRole, (UInt64, String)?)
     ) throws(StateDirectoryError) -> StartupRole {
         let path = "\(parent)/\(name)"

@@ -106,8 +106,8 @@ package final class StateDirectory {
 
     // MARK: Operations
 
-    package func perform(_ job: DiskJob) -> DiskOutcome {
-        var outcome = DiskOutcome(job: job.id, answers: [])
+    package func perform(_ job: DiskJob) -> DiskJobOutcome {
+        var outcome = DiskJobOutcome(job: job.id, answers: [])
         do {
             for operation in job.operations { outcome.answers.append(try perform(operation)) }
         } catch {
@@ -116,23 +116,24 @@ package final class StateDirectory {
         return outcome
     }
 
-    package func perform(_ operation: DiskOperation) throws(DiskFailure) -> DiskAnswer {
+    package func perform(_ operation: DiskOperation) throws(DiskFailure) -> DiskOperationResult {
         switch operation {
-        case .list: return .files(try list())
+        case .list: return .files(try listFiles())
         case .read(let file, let offset, let count): return .bytes(try read(file, offset, count))
         case .write(let file, let offset, let bytes): try write(file, offset, bytes)
         case .preallocate(let file, let size): try preallocate(file, size)
         case .sync(let file):
-            let descriptor = try descriptor(of: file, makes: false)
-            try check(fdatasync(descriptor) == 0, "fdatasync", file)
+            let descriptor = try descriptor(of: file, createIfMissing: false)
+            try requireSuccess(fdatasync(descriptor) == 0, call: "fdatasync", file: file)
         case .rename(let from, let to):
             closeCachedDescriptor(to)
-            try check(renameat(directory, from, directory, to) == 0, "rename", from)
+            try requireSuccess(renameat(directory, from, directory, to) == 0, call: "rename", file: from)
             for index in open.indices where open[index].name == from { open[index].name = to }
         case .remove(let file):
             closeCachedDescriptor(file)
-            try check(unlinkat(directory, file, 0) == 0 || errno == ENOENT, "unlink", file)
-        case .syncDirectory: try check(fsync(directory) == 0, "fsync", ".")
+            try requireSuccess(
+                unlinkat(directory, file, 0) == 0 || errno == ENOENT, call: "unlink", file: file)
+        case .syncDirectory: try requireSuccess(fsync(directory) == 0, call: "fsync", file: ".")
         }
         return .done
     }
@@ -140,11 +141,12 @@ package final class StateDirectory {
     /// Returns the file's inode number as 8 big-endian bytes.
     func inode(of file: String) throws(DiskFailure) -> [UInt8] {
         var status = stat()
-        try check(fstatat(directory, file, &status, AT_SYMLINK_NOFOLLOW) == 0, "stat", file)
+        try requireSuccess(
+            fstatat(directory, file, &status, AT_SYMLINK_NOFOLLOW) == 0, call: "stat", file: file)
         return (0..<8).map { UInt8(truncatingIfNeeded: status.st_ino >> (56 - 8 * $0)) }
     }
 
-    private func check(_ isDone: Bool, _ call: String, _ file: String) throws(DiskFailure) {
+    private func requireSuccess(_ isDone: Bool, call: String, file: String) throws(DiskFailure) {
         guard !isDone else { return }
         let code = errno
         let kind: DiskFailure.Kind =
@@ -158,14 +160,14 @@ package final class StateDirectory {
         throw DiskFailure(kind, detail: error.description)
     }
 
-    private func list() throws(DiskFailure) -> [DiskFile] {
+    private func listFiles() throws(DiskFailure) -> [DiskFileInfo] {
         let copy = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard copy >= 0, let entries = fdopendir(copy) else {
-            try check(false, "opendir", ".")
+            try requireSuccess(false, call: "opendir", file: ".")
             return []
         }
         defer { closedir(entries) }
-        var files: [DiskFile] = []
+        var files: [DiskFileInfo] = []
         while let entry = readdir(entries) {
             let name = withUnsafePointer(to: &entry.pointee.d_name) { pointer in
                 pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
@@ -175,14 +177,14 @@ package final class StateDirectory {
                 fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) == 0,
                 status.st_mode & S_IFMT == S_IFREG
             else { continue }
-            files.append(DiskFile(name: name, size: Int(status.st_size)))
+            files.append(DiskFileInfo(name: name, size: Int(status.st_size)))
         }
         return files.sorted { $0.name < $1.name }
     }
 
     private func read(_ file: String, _ offset: Int, _ count: Int) throws(DiskFailure) -> [UInt8] {
         if faccessat(directory, file, F_OK, AT_SYMLINK_NOFOLLOW) != 0, errno == ENOENT { return [] }
-        let descriptor = try descriptor(of: file, makes: false)
+        let descriptor = try descriptor(of: file, createIfMissing: false)
         var code: Int32 = 0
         let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             while filled < count {
@@ -195,12 +197,12 @@ package final class StateDirectory {
             }
         }
         errno = code
-        try check(code == 0, "pread", file)
+        try requireSuccess(code == 0, call: "pread", file: file)
         return bytes
     }
 
     private func write(_ file: String, _ offset: Int, _ bytes: [UInt8]) throws(DiskFailure) {
-        let descriptor = try descriptor(of: file, makes: true)
+        let descriptor = try descriptor(of: file, createIfMissing: true)
         let isDone = bytes.withUnsafeBytes { buffer in
             var written = 0
             while written < buffer.count {
@@ -212,26 +214,26 @@ package final class StateDirectory {
             }
             return true
         }
-        try check(isDone, "pwrite", file)
+        try requireSuccess(isDone, call: "pwrite", file: file)
     }
 
     /// Allocates `size` bytes for a file. On failure, releases the partial allocation, so that the space remains available for a
     /// snapshot.
     private func preallocate(_ file: String, _ size: Int) throws(DiskFailure) {
-        let descriptor = try descriptor(of: file, makes: true)
+        let descriptor = try descriptor(of: file, createIfMissing: true)
         var status = stat()
-        try check(fstat(descriptor, &status) == 0, "stat", file)
+        try requireSuccess(fstat(descriptor, &status) == 0, call: "stat", file: file)
         var code = EINTR
         while code == EINTR { code = posix_fallocate(descriptor, 0, off_t(size)) }
         guard code != 0 else { return }
         ftruncate(descriptor, status.st_size)
         errno = code
-        try check(false, "fallocate", file)
+        try requireSuccess(false, call: "fallocate", file: file)
     }
 
     // MARK: Descriptors
 
-    private func descriptor(of file: String, makes: Bool) throws(DiskFailure) -> Int32 {
+    private func descriptor(of file: String, createIfMissing makes: Bool) throws(DiskFailure) -> Int32 {
         if let index = open.lastIndex(where: { $0.name == file }) {
             if index != open.count - 1 { open.append(open.remove(at: index)) }
             return open[open.count - 1].descriptor
@@ -239,7 +241,7 @@ package final class StateDirectory {
         let access = lock < 0 ? O_RDONLY : O_RDWR | (makes ? O_CREAT : 0)
         let flags = access | O_NOFOLLOW | O_CLOEXEC
         let descriptor = openat(directory, file, flags, 0o600)
-        try check(descriptor >= 0, "open", file)
+        try requireSuccess(descriptor >= 0, call: "open", file: file)
         if open.count == StateDirectory.openMaximum { close(open.removeFirst().descriptor) }
         open.append((file, descriptor))
         return descriptor

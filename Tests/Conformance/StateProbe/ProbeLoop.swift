@@ -49,7 +49,7 @@ final class ProbeLoop {
         configuration.port = options.port ?? 0
         server = StateServer(configuration: configuration, seed: options.seed, now: ProbeLoop.now())
         server.keyspace.isRecording = options.records
-        var hooks = StateHooks()
+        var hooks = StateServerHooks()
         hooks.sleep = { usleep(UInt32(clamping: $0.nanoseconds / 1000)) }
         server.setHooks(hooks)
         listener = options.path.map(ProbeLoop.listen(path:)) ?? ProbeLoop.listen(port: options.port ?? 0)
@@ -85,7 +85,7 @@ final class ProbeLoop {
                 if events & POLLOUT != 0 { flush(socket) }
                 if events & ~POLLOUT != 0 { read(socket, now) }
             }
-            if let deadline = server.nextDeadline, deadline <= now.monotonic { server.advance(to: now) }
+            if let deadline = server.nextDeadline, deadline <= now.monotonic { server.runDueWork(at: now) }
             if server.keyspace.isRecording { _ = server.takeMutations() }
             write()
         }
@@ -97,7 +97,9 @@ final class ProbeLoop {
         _ = fcntl(socket, F_SETFL, O_NONBLOCK)
         var one: Int32 = 1
         setsockopt(socket, Int32(IPPROTO_TCP), TCP_NODELAY, &one, 4)
-        guard let id = server.open(address: "127.0.0.1:\(socket)", localAddress: "127.0.0.1:0", now: now)
+        guard
+            let id = server.openConnection(
+                address: "127.0.0.1:\(socket)", localAddress: "127.0.0.1:0", now: now)
         else {
             close(socket)
             return
@@ -113,7 +115,7 @@ final class ProbeLoop {
         if count > 0 {
             server.receive(UnsafeRawBufferPointer(rebasing: input[..<count]), from: id, now: now)
         } else if count == 0 || errno != EAGAIN {
-            server.close(id, now: now)
+            server.handleConnectionClosed(id, now: now)
             end(socket)
         }
     }
@@ -138,7 +140,7 @@ final class ProbeLoop {
                 watch(socket, POLLIN | POLLOUT)
             }
         }
-        for socket in unsent.keys { if let id = ids[socket] { server.setPaused(id, true) } }
+        for socket in unsent.keys { if let id = ids[socket] { server.setOutputPaused(id, true) } }
         for socket in closing where unsent[socket] == nil { end(socket) }
     }
 
@@ -155,7 +157,7 @@ final class ProbeLoop {
             unsent[socket] = nil
         }
         watch(socket, POLLIN)
-        if let id = ids[socket] { server.setPaused(id, false) }
+        if let id = ids[socket] { server.setOutputPaused(id, false) }
         if closing.contains(socket) { end(socket) }
     }
 

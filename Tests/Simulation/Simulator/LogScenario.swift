@@ -101,7 +101,7 @@ package struct LogScenario: CustomStringConvertible {
     }
 
     private var configuration: StateLogConfiguration {
-        let group = StateGroup([UInt8](repeating: 7, count: 16))!
+        let group = StateGroupID([UInt8](repeating: 7, count: 16))!
         let fsync: StateLogConfiguration.FsyncPolicy =
             switch policy {
             case .always: .always

@@ -45,8 +45,8 @@ package struct SimulatedDisk {
 
     package init() {}
 
-    package var files: [DiskFile] {
-        names.sorted { $0.key < $1.key }.map { DiskFile(name: $0.key, size: nodes[$0.value].seen.count) }
+    package var files: [DiskFileInfo] {
+        names.sorted { $0.key < $1.key }.map { DiskFileInfo(name: $0.key, size: nodes[$0.value].seen.count) }
     }
 
     package var usedBytes: Int { names.values.reduce(0) { $0 + nodes[$1].seen.count } }
@@ -70,7 +70,7 @@ package struct SimulatedDisk {
 
     // MARK: Operations
 
-    package mutating func perform(_ operation: DiskOperation) throws(DiskFailure) -> DiskAnswer {
+    package mutating func perform(_ operation: DiskOperation) throws(DiskFailure) -> DiskOperationResult {
         switch operation {
         case .list: return .files(files)
         case .read(let file, let offset, let count): return .bytes(try read(file, offset, count))

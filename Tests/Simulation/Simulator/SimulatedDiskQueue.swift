@@ -5,7 +5,7 @@ import ReplicatedState
 package struct SimulatedDiskQueue {
     private var jobs: [DiskJob] = []
     /// The answers of the first job so far.
-    private var answers: [DiskAnswer] = []
+    private var answers: [DiskOperationResult] = []
     /// Operations that the disk has performed.
     package private(set) var operations = 0
 
@@ -48,7 +48,7 @@ package struct SimulatedDiskQueue {
             failure = error
         }
         guard failure != nil || answers.count == job.operations.count else { return .performed }
-        let outcome = DiskOutcome(job: job.id, answers: answers, failure: failure)
+        let outcome = DiskJobOutcome(job: job.id, answers: answers, failure: failure)
         answers = []
         jobs.removeFirst()
         return .ended(outcome)
@@ -56,6 +56,6 @@ package struct SimulatedDiskQueue {
 
     package enum Step {
         case performed
-        case ended(DiskOutcome)
+        case ended(DiskJobOutcome)
     }
 }

@@ -31,7 +31,7 @@ package final class SimulatedReplica {
     private var isJobsTurn = false
 
     package init(
-        _ number: UInt8, group: StateGroup, fsync: StateLogConfiguration.FsyncPolicy = .always,
+        _ number: UInt8, group: StateGroupID, fsync: StateLogConfiguration.FsyncPolicy = .always,
         segmentBytes: Int = Limits.stateSegmentBytesMinimum
     ) {
         id = InstanceID([UInt8](repeating: number, count: 16))!
@@ -142,8 +142,10 @@ package final class SimulatedReplica {
 
     // MARK: Others
 
-    package func meet(_ other: InstanceID) { turn { $0.replicaUp(other, at: $1, effects: &$2) } }
-    package func part(_ other: InstanceID) { turn { $0.replicaDown(other, at: $1, effects: &$2) } }
+    package func meet(_ other: InstanceID) { turn { $0.handleReplicaConnected(other, at: $1, effects: &$2) } }
+    package func part(_ other: InstanceID) {
+        turn { $0.handleReplicaDisconnected(other, at: $1, effects: &$2) }
+    }
     package func receive(_ message: [UInt8], from other: InstanceID) {
         turn { $0.receive(message, from: other, at: $1, effects: &$2) }
     }
@@ -160,8 +162,8 @@ package final class SimulatedReplica {
     package var logWeight: Int { replica.store.log.approximateMemorySize }
     package var stateHash: UInt64 { replica.store.stateHash() }
     /// The store's visible contents, and the digest of the keyspace that clients see.
-    package var shown: [Mutation] { replica.store.visibleContents() }
-    package var keyspaceDigest: [UInt8] { replica.server.keyspace.digest() }
+    package var shown: [Mutation] { replica.store.mutationsForVisibleContents() }
+    package var keyspaceDigest: [UInt8] { replica.server.keyspace.hexDigestOfAllData() }
 
     // MARK: Time and the disk
 
@@ -183,7 +185,7 @@ package final class SimulatedReplica {
         if !jobs.isEmpty, !holdsJobs, isJobsTurn || queue.isIdle, !isDead {
             let job = jobs.removeFirst()
             job.run()
-            turn { _, _, _ in job.finish() }
+            turn { _, _, _ in job.markDone() }
             return true
         }
         guard !queue.isIdle, goesOn(), let step = queue.step(&disk) else { return false }
@@ -210,8 +212,8 @@ package final class SimulatedReplica {
         if replica.store.mutant != mutant { replica.store.mutant = mutant }
         replica.store.absentLogBytesMaximum = absentLogBytesMaximum
         input(&replica, now, &effects)
-        replica.endTurn(at: now, effects: &effects)
-        jobs += replica.takeJobs()
+        replica.endEventLoopTurn(at: now, effects: &effects)
+        jobs += replica.takeBackgroundJobs()
         for effect in effects {
             guard goesOn() else { return }
             switch effect {

@@ -19,7 +19,7 @@ import Workloads
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
-    /// The key of a message that names this host and the recipients of the next message; see `MessageRoutes`. A `StoreRelay`
+    /// The key of a message that names this host and the recipients of the next message; see `PublishedMessageRoutes`. A `StoreRelay`
     /// announces its support for routes by sending this key.
     static let routeKey = "route"
 

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   The core has no threads. It produces jobs (`takeJobs`), each of which owns the data that it changes and shares the rest
-//   copy-on-write. The I/O shell runs a job on any thread, then calls `finish` on the state's thread and ends the event loop
+//   The core has no threads. It produces jobs (`takePendingJobs`), each of which owns the data that it changes and shares the rest
+//   copy-on-write. The I/O shell runs a job on any thread, then calls `markDone` on the state's thread and ends the event loop
 //   turn.
 //
 //   - A removed value is freed by a job.
@@ -14,7 +14,7 @@
 //   Requests for a job's keys wait (`KeyLock`), so that every command stays atomic.
 import Primitives
 
-/// Work that runs off the state's thread. `@unchecked Sendable`: between `takeJobs` and `finish`, only `run` accesses a
+/// Work that runs off the state's thread. `@unchecked Sendable`: between `takePendingJobs` and `markDone`, only `run` accesses a
 /// subclass's data.
 package class BackgroundJob: @unchecked Sendable {
     /// Whether a client is waiting for this job. An urgent job isn't queued behind jobs that aren't urgent.
@@ -27,10 +27,10 @@ package class BackgroundJob: @unchecked Sendable {
     package func run() {}
 
     /// Marks the job as done. Must be called on the state's thread, after `run`.
-    package final func finish() { isDone = true }
+    package final func markDone() { isDone = true }
 }
 
-private final class FreeingJob: BackgroundJob, @unchecked Sendable {
+private final class DeallocationJob: BackgroundJob, @unchecked Sendable {
     var garbage: [Any] = []
 
     override func run() { garbage = [] }
@@ -74,7 +74,7 @@ struct KeyLock {
     var holdsReads = false
 
     /// Adds a key to the lock. `stored` is the key in the form used in mutations, or nil to lock all keys.
-    mutating func add(_ stored: ByteString?) {
+    mutating func addKey(_ stored: ByteString?) {
         guard let stored else {
             keys = nil
             return
@@ -106,8 +106,8 @@ struct BackgroundWorkState {
     var batch: UInt64 = 2
 
     /// The keys locked by the command that is running in a job, and by the replicated store's job.
-    var commandLock: KeyLock? { didSet { updateLocksKeys() } }
-    var storeLock: KeyLock? { didSet { updateLocksKeys() } }
+    var commandLock: KeyLock? { didSet { refreshHasLockedKeys() } }
+    var storeLock: KeyLock? { didSet { refreshHasLockedKeys() } }
     var holdsWriters = false
     private(set) var locksKeys = false
 
@@ -116,7 +116,7 @@ struct BackgroundWorkState {
 
     var isEnabled: Bool { threshold != .max }
 
-    private mutating func updateLocksKeys() { locksKeys = commandLock != nil || storeLock != nil }
+    private mutating func refreshHasLockedKeys() { locksKeys = commandLock != nil || storeLock != nil }
 
     func blocksAccess(_ key: ByteString?, writes: Bool) -> Bool {
         commandLock?.blocksAccess(key, writes: writes) == true
@@ -126,9 +126,9 @@ struct BackgroundWorkState {
     /// Hands a value to a background job, which releases it on another thread. Does nothing if background jobs are disabled.
     mutating func freeInBackground(_ value: Any) { if isEnabled { garbage.append(value) } }
 
-    mutating func takeJobs() -> [BackgroundJob] {
+    mutating func takePendingJobs() -> [BackgroundJob] {
         if !garbage.isEmpty {
-            let job = FreeingJob(isUrgent: false)
+            let job = DeallocationJob(isUrgent: false)
             swap(&job.garbage, &garbage)
             jobs.append(job)
         }
@@ -151,7 +151,7 @@ extension Keyspace {
         elements >= large.threshold && large.isUnderstood && isRecording
     }
 
-    mutating func record(_ change: LargeChange, elements: Int) {
+    mutating func recordLargeChange(_ change: LargeChange, elements: Int) {
         large.elements += elements
         record(.large(change))
     }
@@ -167,7 +167,7 @@ extension Keyspace {
             scratch.recordFullValue(frozen, under: target)
             return scratch.mutations
         }
-        record(change, elements: value.storedElementCount)
+        recordLargeChange(change, elements: value.storedElementCount)
     }
 
     /// Returns whether the command is large enough to run in a background job. A command calls this before it changes or replies

@@ -21,9 +21,9 @@ extension Keyspace {
         if case .large(let change) = mutation { return apply(change) }
         guard let stored = mutation.key else {
             applyToCatalog(mutation)
-            return deleteEverything()
+            return clearAllDatabases()
         }
-        if Catalog.isCatalogKey(stored) { return applyToCatalog(mutation) }
+        if UserAndFunctionCatalog.isCatalogKey(stored) { return applyToCatalog(mutation) }
         guard let (database, key) = Keyspace.decodeMutationKey(stored) else {
             return applySharedEvent(mutation)
         }
@@ -32,13 +32,13 @@ extension Keyspace {
         case .deleteAll, .large: break
         case .delete, .expire:
             guard let index = itemIndex(key) else { return }
-            remove(key, at: index, as: nil)
-            notify(of: mutation, key)
+            removeItem(key, at: index, recording: nil)
+            notifyKeyEvent(for: mutation, key: key)
         case .setExpiry(_, let time):
             guard let index = itemIndex(key) else { return }
             let isOther = setExpiryWithoutRecording(key, at: index, time?.milliseconds ?? Item.never)
             markChanged(key)
-            if isOther { notify(of: mutation, key) }
+            if isOther { notifyKeyEvent(for: mutation, key: key) }
         case .setString(_, let value), .editString(_, let value):
             applyString(key, Value(string: value), mutation)
         case .addToString(_, let amount):
@@ -65,9 +65,9 @@ extension Keyspace {
                 let value = databases[from.database].items[from.key]?.value.copied()
             else { return }
             selected = database
-            if let index = itemIndex(key) { remove(key, at: index, as: nil) }
-            put(value, under: key, expiry: Item.never)
-            notify(of: .large(change), key)
+            if let index = itemIndex(key) { removeItem(key, at: index, recording: nil) }
+            insertValue(value, under: key, expiry: Item.never)
+            notifyKeyEvent(for: .large(change), key: key)
         }
     }
 
@@ -75,33 +75,37 @@ extension Keyspace {
     private func itemIndex(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
 
     /// Returns the key's item index if its value has type `kind`. A key of another type is removed.
-    private mutating func itemIndex(_ key: ByteString, of kind: Value.Kind) -> Int? {
+    private mutating func itemIndexRemovingOtherType(_ key: ByteString, of kind: Value.Kind) -> Int? {
         guard let index = itemIndex(key) else { return nil }
         if value(at: index).kind == kind { return index }
-        remove(key, at: index, as: nil)
+        removeItem(key, at: index, recording: nil)
         return nil
     }
 
     /// Returns the item index of a key of type `kind`. A missing key is created, unless the mutation only removes or replaces
     /// existing elements.
-    private mutating func itemIndex(
+    private mutating func findOrCreateItem(
         _ key: ByteString, for mutation: Mutation, _ kind: Value.Kind, _ make: (SeededHash) -> Value
     ) -> Int? {
-        if let index = itemIndex(key, of: kind) { return index }
+        if let index = itemIndexRemovingOtherType(key, of: kind) { return index }
         switch mutation {
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements, .setElement:
             return nil
-        default: return add(key, make(hash))
+        default: return addItem(key, make(hash))
         }
     }
 
     private mutating func applyString(_ key: ByteString, _ value: Value, _ mutation: Mutation) {
-        if let index = itemIndex(key, of: .string) { replace(at: index, value) } else { add(key, value) }
-        notify(of: mutation, key)
+        if let index = itemIndexRemovingOtherType(key, of: .string) {
+            replaceValue(at: index, value)
+        } else {
+            addItem(key, value)
+        }
+        notifyKeyEvent(for: mutation, key: key)
     }
 
     private mutating func applyToHash(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = itemIndex(key, for: mutation, .hash, { .hash(HashObject(hash: $0)) }) else {
+        guard let index = findOrCreateItem(key, for: mutation, .hash, { .hash(HashObject(hash: $0)) }) else {
             return
         }
         guard case .hash(let object) = value(at: index) else { return }
@@ -113,24 +117,27 @@ extension Keyspace {
         case .removeField(_, let field): _ = object.remove(field)
         default: break
         }
-        notify(of: mutation, key)
+        notifyKeyEvent(for: mutation, key: key)
         finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
     }
 
     private mutating func applyToSet(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = itemIndex(key, for: mutation, .set, { .set(SetObject(hash: $0)) }) else { return }
+        guard let index = findOrCreateItem(key, for: mutation, .set, { .set(SetObject(hash: $0)) }) else {
+            return
+        }
         guard case .set(let object) = value(at: index) else { return }
         switch mutation {
         case .addMember(_, let member): _ = object.add(member, limits: settings)
         case .removeMember(_, let member): _ = object.remove(member)
         default: break
         }
-        notify(of: mutation, key)
+        notifyKeyEvent(for: mutation, key: key)
         finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
     private mutating func applyToSortedSet(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = itemIndex(key, for: mutation, .sorted, { .sorted(SortedSetObject(hash: $0)) })
+        guard
+            let index = findOrCreateItem(key, for: mutation, .sorted, { .sorted(SortedSetObject(hash: $0)) })
         else {
             return
         }
@@ -145,12 +152,14 @@ extension Keyspace {
         default: break
         }
         if object.count > 0 { markKeyReady(key) }
-        notify(of: mutation, key)
+        notifyKeyEvent(for: mutation, key: key)
         finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
     private mutating func applyToList(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = itemIndex(key, for: mutation, .list, { _ in .list(ListObject()) }) else { return }
+        guard let index = findOrCreateItem(key, for: mutation, .list, { _ in .list(ListObject()) }) else {
+            return
+        }
         guard case .list(let object) = value(at: index) else { return }
         switch mutation {
         case .insertElements(_, let position, let elements):
@@ -163,16 +172,17 @@ extension Keyspace {
             if position >= 0, position < object.ring.count { object.ring[position] = element }
         case .removeElements(_, let position, let count):
             let start = min(max(position, 0), object.ring.count)
-            remove(start..<start + min(max(count, 0), object.ring.count - start), of: object)
+            removeListRange(start..<start + min(max(count, 0), object.ring.count - start), of: object)
         default: break
         }
         if !object.ring.isEmpty { markKeyReady(key) }
-        notify(of: mutation, key, left: object.ring.count)
+        notifyKeyEvent(for: mutation, key: key, listLength: object.ring.count)
         finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
     private mutating func applyToStream(_ key: ByteString, _ mutation: Mutation) {
-        guard let index = itemIndex(key, for: mutation, .stream, { _ in .stream(StreamObject()) }) else {
+        guard let index = findOrCreateItem(key, for: mutation, .stream, { _ in .stream(StreamObject()) })
+        else {
             return
         }
         guard case .stream(let object) = value(at: index) else { return }
@@ -185,19 +195,19 @@ extension Keyspace {
             guard let id = EntryID(name) else { break }
             if id == .least {
                 if let last = EntryID(value) { object.setLastID(last) }
-            } else if let words = StreamEntryCoding.unpacked(value) {
-                object.set(id, words)
+            } else if let words = StreamEntryCoding.decodeFields(value) {
+                object.setEntry(id, fieldsAndValues: words)
                 markKeyReady(key)
             }
         case .removeEntry(_, let name):
             if let id = EntryID(name), object.remove(id) { object.recomputeLastID() }
         default: break
         }
-        notify(of: mutation, key)
+        notifyKeyEvent(for: mutation, key: key)
         markChanged(at: index)
     }
 
-    mutating func deleteEverything() {
+    mutating func clearAllDatabases() {
         for number in databases.indices {
             selected = number
             clearSelectedDatabase()

@@ -3,14 +3,14 @@
 extension Keyspace {
     /// Returns a digest of all databases as 40 hexadecimal digits, which are all zero if there is no data. The digest depends on
     /// order only where users can observe it.
-    package func digest() -> [UInt8] {
-        var total = DigestSum()
+    package func hexDigestOfAllData() -> [UInt8] {
+        var total = OrderIndependentDigest()
         for (number, database) in databases.enumerated() {
             for index in 0..<database.items.count {
                 let entry = database.items[index]
-                var own = DigestSum()
+                var own = OrderIndependentDigest()
                 own.add([ByteString(DecimalText.bytes(of: Int64(number))), entry.key])
-                own.add(Keyspace.digest(entry.value.value))
+                own.add(Keyspace.valueDigest(entry.value.value))
                 own.add([
                     entry.value.expiry == Item.never
                         ? "-" : ByteString(DecimalText.bytes(of: entry.value.expiry))
@@ -20,9 +20,9 @@ extension Keyspace {
         }
         // Catalog entries are hashed as keys, which is how release 0.1.0 sees them.
         for (key, value) in catalog.entries {
-            var own = DigestSum()
-            own.add([ByteString(String(Catalog.database)), ByteString(Array(key.bytes[2...]))])
-            own.add(Keyspace.digest(Value(string: value)))
+            var own = OrderIndependentDigest()
+            own.add([ByteString(String(UserAndFunctionCatalog.database)), ByteString(Array(key.bytes[2...]))])
+            own.add(Keyspace.valueDigest(Value(string: value)))
             own.add(["-"])
             total.add(own)
         }
@@ -30,13 +30,13 @@ extension Keyspace {
     }
 
     /// The digest of one key's value.
-    func digest(of key: ByteString) -> [UInt8] {
-        guard let item = databases[selected].items[key] else { return DigestSum().hexDigits }
-        return Keyspace.digest(item.value).hexDigits
+    func hexDigest(ofKey key: ByteString) -> [UInt8] {
+        guard let item = databases[selected].items[key] else { return OrderIndependentDigest().hexDigits }
+        return Keyspace.valueDigest(item.value).hexDigits
     }
 
-    private static func digest(_ value: Value) -> DigestSum {
-        var sum = DigestSum()
+    private static func valueDigest(_ value: Value) -> OrderIndependentDigest {
+        var sum = OrderIndependentDigest()
         switch value {
         case .integer, .text, .raw: sum.add(["string", value.string ?? .empty])
         case .list(let list):
@@ -58,7 +58,12 @@ extension Keyspace {
             for index in 0..<stream.count { sum.add([stream[index].id.bytes] + stream[index].words) }
             for group in stream.sortedGroups {
                 for record in group.records() {
-                    sum.add([ByteString(Mutation.encoded([record.withoutTime.mutation(of: "", group.name)]))])
+                    sum.add([
+                        ByteString(
+                            Mutation.encoded([
+                                record.withoutTime.asMutation(streamKey: "", groupName: group.name)
+                            ]))
+                    ])
                 }
             }
         }
@@ -67,7 +72,7 @@ extension Keyspace {
 }
 
 /// An order-independent digest: the sum of hashes computed with fixed hash keys.
-private struct DigestSum {
+private struct OrderIndependentDigest {
     private var (high, low): (UInt64, UInt64) = (0, 0)
 
     mutating func add(_ parts: [ByteString]) {
@@ -81,7 +86,7 @@ private struct DigestSum {
         }
     }
 
-    mutating func add(_ other: DigestSum) { add([ByteString(other.hexDigits)]) }
+    mutating func add(_ other: OrderIndependentDigest) { add([ByteString(other.hexDigits)]) }
 
     var hexDigits: [UInt8] {
         let digits = Array("0123456789abcdef".utf8)

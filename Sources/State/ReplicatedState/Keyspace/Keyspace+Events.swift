@@ -89,7 +89,9 @@ struct KeyEvent: Equatable, Sendable {
 extension Keyspace {
     /// Queues an event for a key of the selected database, if events of this class are enabled.
     @inline(__always)
-    mutating func notify(_ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString) {
+    mutating func notifyKeyEvent(
+        _ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString
+    ) {
         if settings.events.union(strong.sharedEvents).isDisjoint(with: kind) { return }
         queueEvent(kind, name(), key)
     }
@@ -102,7 +104,7 @@ extension Keyspace {
         events.append(KeyEvent(name: name, database: selected, key: key))
     }
 
-    mutating func takeEvents() -> [KeyEvent] {
+    mutating func takeKeyEvents() -> [KeyEvent] {
         let taken = events
         events = []
         return taken
@@ -113,14 +115,14 @@ extension Keyspace {
     /// Queues the event for a mutation from another replica, unless it equals the previous event.
     ///
     /// - Parameter left: for a list, the number of elements after the mutation.
-    mutating func notify(of mutation: Mutation, _ key: ByteString, left: Int = 0) {
+    mutating func notifyKeyEvent(for mutation: Mutation, key: ByteString, listLength left: Int = 0) {
         if settings.events.isEmpty { return }
-        guard let (kind, name) = Keyspace.event(of: mutation, left) else { return }
+        guard let (kind, name) = Keyspace.keyEvent(for: mutation, listLength: left) else { return }
         if events.last == KeyEvent(name: name, database: selected, key: key) { return }
-        notify(kind, name, key)
+        notifyKeyEvent(kind, name, key)
     }
 
-    private static func event(of mutation: Mutation, _ left: Int) -> (KeyEventClasses, String)? {
+    private static func keyEvent(for mutation: Mutation, listLength left: Int) -> (KeyEventClasses, String)? {
         switch mutation {
         case .deleteAll: nil
         case .large(let change): change.key == nil ? nil : (.generic, "copy_to")

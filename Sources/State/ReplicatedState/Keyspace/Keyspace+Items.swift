@@ -8,27 +8,27 @@ extension Keyspace {
     /// Returns the key's index in `databases[selected].items`, or nil if the key is missing or expired. An expired key is
     /// removed. The index is valid until a key is added or removed.
     @inline(__always)
-    mutating func find(_ key: ByteString) -> Int? {
+    mutating func findItemIndex(_ key: ByteString) -> Int? {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
             // Don't remove an expired key while a background job has locked it. Only reads reach this point in that case.
             if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
-            remove(key, at: index, as: .expire(mutationKey(key)))
+            removeItem(key, at: index, recording: .expire(mutationKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
             statistics.expired &+= 1
-            notify(.expired, "expired", key)
+            notifyKeyEvent(.expired, "expired", key)
             return nil
         }
         return index
     }
 
-    /// Looks up a key like `find`, for a read command: also counts the hit or miss, and updates the key's access time.
+    /// Looks up a key like `findItemIndex`, for a read command: also counts the hit or miss, and updates the key's access time.
     @inline(__always)
-    mutating func findForRead(_ key: ByteString) -> Int? {
-        guard let index = find(key) else {
+    mutating func findItemIndexForRead(_ key: ByteString) -> Int? {
+        guard let index = findItemIndex(key) else {
             statistics.misses &+= 1
-            notify(.missed, "keymiss", key)
+            notifyKeyEvent(.missed, "keymiss", key)
             return nil
         }
         statistics.hits &+= 1
@@ -43,12 +43,12 @@ extension Keyspace {
     func item(at index: Int) -> Item { databases[selected].items[index].value }
 
     mutating func findValueForRead(_ key: ByteString) -> Value? {
-        findForRead(key).map { value(at: $0) }
+        findItemIndexForRead(key).map { value(at: $0) }
     }
 
     /// Returns the string stored at `key`, or nil if the key doesn't exist.
     mutating func findStringForRead(_ key: ByteString) throws(RedisError) -> ByteString? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
         return string
     }
@@ -59,18 +59,18 @@ extension Keyspace {
     ///
     /// - Parameter isNew: false if the key's previous value was just removed, in which case no `new` event is queued.
     @discardableResult
-    mutating func add(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
+    mutating func addItem(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
         var item = Item(value)
         item.lastAccessSecond = now / 1000
         adjustFootprint(by: item.updateFootprint(under: key, hasReplicas: settings.hasReplicas))
         let index = databases[selected].items.insert(key, item)
         markChanged(key)
-        if isNew { notify(.new, "new", key) }
+        if isNew { notifyKeyEvent(.new, "new", key) }
         return index
     }
 
     /// Replaces a key's value of any type, without recording a mutation or changing the expiry.
-    mutating func replace(at index: Int, _ value: Value) {
+    mutating func replaceValue(at index: Int, _ value: Value) {
         databases[selected].items[index].value.value = value
         markChanged(at: index)
     }
@@ -116,11 +116,11 @@ extension Keyspace {
 
     /// Removes a key and its expiry, and records `mutation` unless it is nil.
     @discardableResult
-    mutating func remove(_ key: ByteString, at index: Int, as mutation: Mutation?) -> Value {
+    mutating func removeItem(_ key: ByteString, at index: Int, recording mutation: Mutation?) -> Value {
         let item = databases[selected].items.remove(at: index)
         if item.expiry != Item.never {
             databases[selected].expiries.remove(key, score: Double(item.expiry))
-            adjustFootprint(by: -Footprint.expiry)
+            adjustFootprint(by: -MemoryFootprint.expiry)
         }
         if case .stream = item.value { markKeyReady(key) }
         adjustFootprint(by: -item.footprint)
@@ -132,17 +132,17 @@ extension Keyspace {
 
     /// Deletes a key without queuing a keyspace event. Returns whether the key existed.
     @discardableResult
-    mutating func delete(_ key: ByteString) -> Bool {
-        guard let index = find(key) else { return false }
-        remove(key, at: index, as: .delete(mutationKey(key)))
+    mutating func deleteKey(_ key: ByteString) -> Bool {
+        guard let index = findItemIndex(key) else { return false }
+        removeItem(key, at: index, recording: .delete(mutationKey(key)))
         return true
     }
 
     /// Finishes a change to the collection at `index`: deletes the key if the collection is empty, and otherwise marks it as changed.
     mutating func finishCollectionChange(_ key: ByteString, at index: Int, isEmpty: Bool) {
         if isEmpty {
-            remove(key, at: index, as: nil)
-            notify(.generic, "del", key)
+            removeItem(key, at: index, recording: nil)
+            notifyKeyEvent(.generic, "del", key)
         } else {
             markChanged(at: index)
         }
@@ -163,7 +163,7 @@ extension Keyspace {
         let old = databases[selected].items[index].value.expiry
         guard old != expiry else { return false }
         if old == Item.never || expiry == Item.never {
-            adjustFootprint(by: old == Item.never ? Footprint.expiry : -Footprint.expiry)
+            adjustFootprint(by: old == Item.never ? MemoryFootprint.expiry : -MemoryFootprint.expiry)
         }
         if old != Item.never { databases[selected].expiries.remove(key, score: Double(old)) }
         if expiry != Item.never {
@@ -194,7 +194,7 @@ extension Keyspace {
             selected = number
             while removed < count, databases[number].expiries.count > 0 {
                 let first = databases[number].expiries[0]
-                guard first.score < Double(ends), find(first.member) == nil else { break }
+                guard first.score < Double(ends), findItemIndex(first.member) == nil else { break }
                 removed += 1
             }
         }
@@ -208,12 +208,12 @@ extension Keyspace {
         guard isRecording else { return }
         mutationBytes &+= mutation.valueBytes
         mutations.append(mutation)
-        if mutationBytes > mutationBytesMaximum { dropOverwritten() }
+        if mutationBytes > mutationBytesMaximum { dropOverwrittenMutations() }
     }
 
     /// Drops recorded string values that a later mutation overwrites. For example, a loop that appends to a long string records
     /// the whole string each time, and only the last value matters.
-    private mutating func dropOverwritten() {
+    private mutating func dropOverwrittenMutations() {
         var overwritten: Set<ByteString> = []
         var kept: [Mutation] = []
         var bytes = 0
@@ -249,15 +249,18 @@ extension Keyspace {
     @inline(__always)
     static func mutationKey(_ key: ByteString, in database: Int) -> ByteString {
         if database == 0, key.first != 0 { return key }
-        let isMarked = database == Catalog.database && key.starts(with: Catalog.marker)
-        return ByteString([0, isMarked ? Catalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
+        let isMarked =
+            database == UserAndFunctionCatalog.database && key.starts(with: UserAndFunctionCatalog.marker)
+        return ByteString(
+            [0, isMarked ? UserAndFunctionCatalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
     /// Decodes a mutation's key into its database and key. Returns nil if it belongs to no database, as a catalog entry does.
     static func decodeMutationKey(_ stored: ByteString) -> (database: Int, key: ByteString)? {
         guard stored.first == 0 else { return (0, stored) }
-        guard stored.count >= 2, !Catalog.isCatalogKey(stored) else { return nil }
-        let database = stored[1] == Catalog.escape ? Catalog.database : Int(stored[1])
+        guard stored.count >= 2, !UserAndFunctionCatalog.isCatalogKey(stored) else { return nil }
+        let database =
+            stored[1] == UserAndFunctionCatalog.escape ? UserAndFunctionCatalog.database : Int(stored[1])
         return database < Limits.stateDatabases ? (database, ByteString(Array(stored.bytes[2...]))) : nil
     }
 }

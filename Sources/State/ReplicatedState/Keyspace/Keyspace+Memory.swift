@@ -2,7 +2,7 @@
 //
 // The numbers are derived from the memory layouts. `Tests/Benchmarks/collections` compares the totals with the process's size.
 
-enum Footprint {
+enum MemoryFootprint {
     /// The bytes used by a number of more than six characters when it is stored as a string.
     static let numberText = 40
     /// The bytes used by a key's hash table entry and bucket.
@@ -18,7 +18,7 @@ enum Footprint {
     ///   numbers and stream entries as strings.
     @inline(__always)
     static func estimatedBytes(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
-        let own = Footprint.key &+ key.allocatedBytes &+ value.footprint
+        let own = MemoryFootprint.key &+ key.allocatedBytes &+ value.footprint
         guard hasReplicas else { return own }
         switch value {
         case .integer(let number) where number > 999_999 || number < -99_999: return own &+ numberText
@@ -39,7 +39,7 @@ extension Keyspace {
     }
 }
 
-extension Entry.Contents {
+extension CRDTKeyEntry.Contents {
     /// The bytes that the replicated store uses for a key that is more than a plain string, excluding those shared with the keyspace.
     var footprint: Int {
         var bytes = 208 + list.count * 68 + members.cells.count * 60

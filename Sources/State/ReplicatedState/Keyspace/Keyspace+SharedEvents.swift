@@ -18,15 +18,15 @@ extension Keyspace {
         strong.sharedEvents = strong.wantedEvents
         guard !strong.sharedEvents.isEmpty else { return }
         var out = CompactWriter()
-        out.unsigned(UInt64(strong.sharedEvents.rawValue))
+        out.writeVarint(UInt64(strong.sharedEvents.rawValue))
         record(.removeMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
     mutating func recordSharedEvent(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
         var out = CompactWriter()
-        out.unsigned(UInt64(kind.rawValue))
-        out.string(ByteString(name))
-        out.string(mutationKey(key))
+        out.writeVarint(UInt64(kind.rawValue))
+        out.writeString(ByteString(name))
+        out.writeString(mutationKey(key))
         record(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
@@ -37,11 +37,11 @@ extension Keyspace {
         case .removeMember(Keyspace.eventsKey, let value):
             var reader = CompactReader(value.bytes)
             strong.toldEvents = KeyEventClasses(
-                rawValue: UInt16(truncatingIfNeeded: (try? reader.unsigned()) ?? 0))
+                rawValue: UInt16(truncatingIfNeeded: (try? reader.readVarint()) ?? 0))
         case .addMember(Keyspace.eventsKey, let value):
             var reader = CompactReader(value.bytes)
-            guard let kind = try? reader.unsigned(), UInt64(settings.events.rawValue) & kind != 0,
-                let name = try? reader.string(), let stored = try? reader.string(),
+            guard let kind = try? reader.readVarint(), UInt64(settings.events.rawValue) & kind != 0,
+                let name = try? reader.readString(), let stored = try? reader.readString(),
                 let (database, key) = Keyspace.decodeMutationKey(stored),
                 events.count < Limits.stateEventsMaximum
             else { return }

@@ -18,9 +18,9 @@ package struct Keyspace {
     // MARK: State
 
     var databases: [Database]
-    var catalog = Catalog()
+    var catalog = UserAndFunctionCatalog()
     var settings = KeyspaceSettings()
-    /// The estimated memory use of all keys, in bytes; see `Footprint`.
+    /// The estimated memory use of all keys, in bytes; see `MemoryFootprint`.
     var footprint = 0
     var statistics = Statistics()
     var strong = PeerRequirements()
@@ -40,7 +40,7 @@ package struct Keyspace {
     /// The cutoff for expiry: keys whose expiry is before this time have expired. Equals `now`, except under strong consistency,
     /// where it is `Int64.min` unless the leader is running requests or expiring keys.
     var ends: Int64 = 0
-    var dice: CommandRandom
+    var dice: CommandRandomGenerator
     /// Whether the command may block. This is false inside a transaction or a script.
     var mayWait = true
     var isInScript = false
@@ -65,7 +65,7 @@ package struct Keyspace {
     var ready: [(database: Int, key: ByteString)] = []
     /// Keyspace events, in order, if they are enabled; see `notify`.
     var events: [KeyEvent] = []
-    /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `TrackingTable`.
+    /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `ClientTrackingTable`.
     var isTracked = false
     var touched: [ChangedKey] = []
     var isEmptied = false
@@ -75,7 +75,7 @@ package struct Keyspace {
     let hash: SeededHash
 
     package init(seed: UInt64) {
-        var dice = CommandRandom(seed: seed)
+        var dice = CommandRandomGenerator(seed: seed)
         let hash = SeededHash(k0: dice.next(), k1: dice.next())
         self.hash = hash
         self.dice = dice
@@ -107,7 +107,7 @@ package struct Keyspace {
         /// Recomputes the item's memory footprint, and returns the change in bytes.
         mutating func updateFootprint(under key: ByteString, hasReplicas: Bool) -> Int {
             let before = footprint
-            let bytes = Footprint.estimatedBytes(key, value, hasReplicas: hasReplicas)
+            let bytes = MemoryFootprint.estimatedBytes(key, value, hasReplicas: hasReplicas)
             let shift = max(0, Int.bitWidth &- 16 &- bytes.leadingZeroBitCount)
             footprintShift = UInt8(truncatingIfNeeded: shift)
             footprintBits = UInt16(truncatingIfNeeded: bytes &>> shift)
@@ -122,7 +122,7 @@ package struct Keyspace {
         /// This database's share of the keyspace's footprint.
         var footprint = 0
         /// The clients that watch each key.
-        var watched: HashTable<[Watch]>
+        var watched: HashTable<[KeyWatcher]>
         /// The clients that are blocked on each key, the longest waiting first.
         var waiting: HashTable<[ClientID]>
 
@@ -144,7 +144,7 @@ package struct Keyspace {
         var toldEvents: KeyEventClasses = []
     }
 
-    struct Watch {
+    struct KeyWatcher {
         let client: ClientID
         /// Whether the key had expired, but wasn't yet removed, when WATCH was called.
         var wasExpired: Bool
@@ -166,7 +166,7 @@ package struct ClientID: Hashable, Comparable, Sendable {
 
 /// The condition that a blocking command waits for.
 struct BlockingCondition {
-    enum Purpose {
+    enum BlockedCommandKind {
         case pop(from: ListEnd)
         case move(from: ListEnd, to: ListEnd, destination: ByteString)
         case popMany(from: ListEnd, count: Int)
@@ -174,7 +174,7 @@ struct BlockingCondition {
         case popScores(highest: Bool, count: Int)
         /// A blocked XREAD, which returns up to `count` entries after the given ID of a stream.
         case read(after: [ByteString: EntryID], count: Int)
-        case readGroup(ConsumerGroupRead)
+        case readGroup(ConsumerGroupReadOptions)
         /// A forwarded command, which is sent to the Raft leader again when a key is ready; see StateServer+Group.swift. `group`
         /// is the consumer group of an XREADGROUP.
         case ask(Value.Kind, group: ByteString?)
@@ -190,7 +190,7 @@ struct BlockingCondition {
     }
 
     var keys: [ByteString]
-    var purpose: Purpose
+    var purpose: BlockedCommandKind
     /// The timeout in milliseconds, or 0 for none.
     var timeout: Int64
 }

@@ -47,61 +47,61 @@ extension Mutation {
     }
 
     /// Encodes the mutation. `last` is the previous mutation's key, and is updated to this mutation's key.
-    func encode(into out: inout CompactWriter, after last: inout ByteString?) {
+    func encode(into out: inout CompactWriter, previousKey last: inout ByteString?) {
         if case .large(let change) = self, change.summary == nil {
-            for one in change.mutations() { one.encode(into: &out, after: &last) }
+            for one in change.mutations() { one.encode(into: &out, previousKey: &last) }
             return
         }
         if let key {
             let isSame = key == last
-            out.byte(kind.rawValue | (isSame ? Mutation.sameKey : 0))
-            if !isSame { out.string(key) }
+            out.writeByte(kind.rawValue | (isSame ? Mutation.sameKey : 0))
+            if !isSame { out.writeString(key) }
             last = key
         } else {
-            out.byte(kind.rawValue)
+            out.writeByte(kind.rawValue)
         }
         switch self {
         case .delete, .expire, .deleteAll, .setExpiry(_, nil): break
         case .large(let change):
-            if case .copy(let source, _)? = change.summary { out.string(source) }
-            if case .flush(let database)? = change.summary { out.unsigned(UInt64(database)) }
-        case .setExpiry(_, let time?): out.signed(time.milliseconds)
+            if case .copy(let source, _)? = change.summary { out.writeString(source) }
+            if case .flush(let database)? = change.summary { out.writeVarint(UInt64(database)) }
+        case .setExpiry(_, let time?): out.writeSignedVarint(time.milliseconds)
         case .setString(_, let value), .editString(_, let value), .addMember(_, let value),
             .removeMember(_, let value), .removeField(_, let value), .removeScored(_, let value),
             .removeEntry(_, let value):
-            out.string(value)
-        case .addToString(_, let amount): out.signed(amount)
+            out.writeString(value)
+        case .addToString(_, let amount): out.writeSignedVarint(amount)
         case .setField(_, let field, let value), .setEntry(_, let field, let value):
-            out.string(field)
-            out.string(value)
+            out.writeString(field)
+            out.writeString(value)
         case .addToField(_, let field, let amount):
-            out.string(field)
-            out.signed(amount)
+            out.writeString(field)
+            out.writeSignedVarint(amount)
         case .setScore(_, let member, let score), .addToScore(_, let member, let score):
-            out.string(member)
-            out.fixedUInt64(score.bitPattern)
+            out.writeString(member)
+            out.writeFixedUInt64(score.bitPattern)
         case .insertElements(_, let index, let elements):
-            out.unsigned(UInt64(index))
-            out.unsigned(UInt64(elements.count))
-            for element in elements { out.string(element) }
+            out.writeVarint(UInt64(index))
+            out.writeVarint(UInt64(elements.count))
+            for element in elements { out.writeString(element) }
         case .setElement(_, let index, let element):
-            out.unsigned(UInt64(index))
-            out.string(element)
+            out.writeVarint(UInt64(index))
+            out.writeString(element)
         case .removeElements(_, let index, let count):
-            out.unsigned(UInt64(index))
-            out.unsigned(UInt64(count))
+            out.writeVarint(UInt64(index))
+            out.writeVarint(UInt64(count))
         }
     }
 
-    init(from reader: inout CompactReader, after last: inout ByteString?) throws(CompactError) {
-        let byte = try reader.byte()
+    init(from reader: inout CompactReader, after last: inout ByteString?) throws(CompactDecodingError) {
+        let byte = try reader.readByte()
         guard let kind = Kind(rawValue: byte & ~Mutation.sameKey) else {
             throw .unknown(what: "mutation", value: UInt64(byte))
         }
         let isSame = byte & Mutation.sameKey != 0
         if kind == .deleteAll || kind == .flush {
             guard !isSame else { throw .notCanonical(at: reader.offset) }
-            self = try Mutation.read(kind, .empty, &reader)
+            self = try Mutation.decodeOperands(kind, .empty, &reader)
             return
         }
         let key: ByteString
@@ -109,54 +109,54 @@ extension Mutation {
             guard let last else { throw .notCanonical(at: reader.offset) }
             key = last
         } else {
-            key = try reader.string()
+            key = try reader.readString()
             guard key != last else { throw .notCanonical(at: reader.offset) }
         }
         last = key
-        self = try Mutation.read(kind, key, &reader)
+        self = try Mutation.decodeOperands(kind, key, &reader)
         guard self.kind == kind else { throw .notCanonical(at: reader.offset) }
     }
 
-    private static func read(
+    private static func decodeOperands(
         _ kind: Kind, _ key: ByteString, _ reader: inout CompactReader
-    ) throws(CompactError) -> Mutation {
+    ) throws(CompactDecodingError) -> Mutation {
         switch kind {
         case .deleteAll: .deleteAll
         case .delete: .delete(key)
-        case .copy: .large(LargeChange(.copy(try reader.string(), to: key)))
-        case .flush: .large(LargeChange(.flush(database: try reader.readPosition())))
+        case .copy: .large(LargeChange(.copy(try reader.readString(), to: key)))
+        case .flush: .large(LargeChange(.flush(database: try reader.readListIndex())))
         case .expire: .expire(key)
         case .persist: .setExpiry(key, nil)
-        case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.signed()))
-        case .setString: .setString(key, try reader.string())
-        case .editString: .editString(key, try reader.string())
-        case .addToString: .addToString(key, try reader.signed())
-        case .setField: .setField(key, field: try reader.string(), try reader.string())
-        case .addToField: .addToField(key, field: try reader.string(), try reader.signed())
-        case .removeField: .removeField(key, field: try reader.string())
-        case .addMember: .addMember(key, try reader.string())
-        case .removeMember: .removeMember(key, try reader.string())
-        case .setScore: .setScore(key, member: try reader.string(), try reader.readScore())
-        case .addToScore: .addToScore(key, member: try reader.string(), try reader.readScore())
-        case .removeScored: .removeScored(key, member: try reader.string())
-        case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.string(), try reader.string())
-        case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.string())
+        case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.readSignedVarint()))
+        case .setString: .setString(key, try reader.readString())
+        case .editString: .editString(key, try reader.readString())
+        case .addToString: .addToString(key, try reader.readSignedVarint())
+        case .setField: .setField(key, field: try reader.readString(), try reader.readString())
+        case .addToField: .addToField(key, field: try reader.readString(), try reader.readSignedVarint())
+        case .removeField: .removeField(key, field: try reader.readString())
+        case .addMember: .addMember(key, try reader.readString())
+        case .removeMember: .removeMember(key, try reader.readString())
+        case .setScore: .setScore(key, member: try reader.readString(), try reader.readScore())
+        case .addToScore: .addToScore(key, member: try reader.readString(), try reader.readScore())
+        case .removeScored: .removeScored(key, member: try reader.readString())
+        case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.readString(), try reader.readString())
+        case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.readString())
         case .insertElements:
-            .insertElements(key, index: try reader.readPosition(), try reader.readStrings())
-        case .setElement: .setElement(key, index: try reader.readPosition(), try reader.string())
+            .insertElements(key, index: try reader.readListIndex(), try reader.readStrings())
+        case .setElement: .setElement(key, index: try reader.readListIndex(), try reader.readString())
         case .removeElements:
-            .removeElements(key, index: try reader.readPosition(), count: try reader.readPosition())
+            .removeElements(key, index: try reader.readListIndex(), count: try reader.readListIndex())
         }
     }
 
     static func encoded(_ mutations: some Sequence<Mutation>) -> [UInt8] {
         var out = CompactWriter()
         var last: ByteString?
-        for mutation in mutations { mutation.encode(into: &out, after: &last) }
+        for mutation in mutations { mutation.encode(into: &out, previousKey: &last) }
         return out.bytes
     }
 
-    static func decodeAll(from reader: inout CompactReader) throws(CompactError) -> [Mutation] {
+    static func decodeAll(from reader: inout CompactReader) throws(CompactDecodingError) -> [Mutation] {
         var mutations: [Mutation] = []
         var last: ByteString?
         while reader.remaining > 0 { mutations.append(try Mutation(from: &reader, after: &last)) }
@@ -165,19 +165,19 @@ extension Mutation {
 }
 
 extension CompactReader {
-    fileprivate mutating func readScore() throws(CompactError) -> Double {
-        Double(bitPattern: try fixedUInt64())
+    fileprivate mutating func readScore() throws(CompactDecodingError) -> Double {
+        Double(bitPattern: try readFixedUInt64())
     }
 
-    fileprivate mutating func readPosition() throws(CompactError) -> Int {
-        let position = try unsigned()
+    fileprivate mutating func readListIndex() throws(CompactDecodingError) -> Int {
+        let position = try readVarint()
         guard position <= UInt64(Int32.max) else { throw .tooLarge(what: "place", count: position) }
         return Int(position)
     }
 
-    mutating func readStrings() throws(CompactError) -> [ByteString] {
+    mutating func readStrings() throws(CompactDecodingError) -> [ByteString] {
         var strings: [ByteString] = []
-        for _ in 0..<(try count(of: "strings")) { strings.append(try string()) }
+        for _ in 0..<(try readItemCount(of: "strings")) { strings.append(try readString()) }
         return strings
     }
 }

@@ -17,7 +17,7 @@ enum DecimalText {
     }
 
     /// Returns the number of characters in the decimal form of `value`.
-    static func width(of value: Int64) -> Int {
+    static func characterCount(of value: Int64) -> Int {
         var width = value < 0 ? 2 : 1
         var magnitude = value.magnitude
         while magnitude >= 10 {
@@ -29,7 +29,7 @@ enum DecimalText {
 
     /// Parses an integer in canonical form only: no `+` sign, no leading zero and no white space.
     @inline(__always)
-    static func integer(_ bytes: UnsafeRawBufferPointer) -> Int64? {
+    static func parseInteger(_ bytes: UnsafeRawBufferPointer) -> Int64? {
         guard let first = bytes.first, bytes.count <= 20 else { return nil }
         let isNegative = first == UInt8(ascii: "-")
         var index = isNegative ? 1 : 0
@@ -66,13 +66,13 @@ enum DecimalText {
         let significand =
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
         var digits = ExactDecimal(significand: significand, exponent: exponent)
-        digits.round(toSignificant: 17)
+        digits.round(toSignificantDigits: 17)
         return digits.generalNotation(precision: 17, isNegative: value < 0)
     }
 
     /// Parses a score as C's `strtod` does. Returns nil for malformed text, NaN, overflow, and underflow to zero.
-    static func double(_ bytes: UnsafeRawBufferPointer) -> Double? {
-        guard let text = numericText(bytes), let value = Double(text), !value.isNaN else { return nil }
+    static func parseDouble(_ bytes: UnsafeRawBufferPointer) -> Double? {
+        guard let text = textIfNumeric(bytes), let value = Double(text), !value.isNaN else { return nil }
         if value.isInfinite || value == 0 {
             return isLiteralInfinityOrZero(bytes, infinite: value.isInfinite) ? value : nil
         }
@@ -80,7 +80,7 @@ enum DecimalText {
     }
 
     /// Returns the bytes as text if they could be a number: 1 to 511 printable ASCII characters without spaces. Otherwise returns nil.
-    static func numericText(_ bytes: UnsafeRawBufferPointer) -> Substring? {
+    static func textIfNumeric(_ bytes: UnsafeRawBufferPointer) -> Substring? {
         guard let first = bytes.first, bytes.count < 512, first > 32, first != 127,
             bytes.allSatisfy({ $0 > 32 && $0 < 127 })
         else { return nil }
@@ -145,7 +145,7 @@ struct ExactDecimal {
     }
 
     /// Rounds to `count` significant digits, with ties to even, as C's printf does.
-    mutating func round(toSignificant count: Int) {
+    mutating func round(toSignificantDigits count: Int) {
         guard count < digits.count else { return }
         guard count >= 0 else {
             digits = [0]
@@ -157,7 +157,7 @@ struct ExactDecimal {
         let isOdd = count > 0 && digits[count - 1] % 2 == 1
         let goesUp = cut > 5 || cut == 5 && (!isTie || isOdd)
         digits.removeSubrange(count...)
-        if goesUp { increment() }
+        if goesUp { incrementLastDigit() }
         if digits.isEmpty {
             digits = [0]
             point = 1
@@ -165,9 +165,9 @@ struct ExactDecimal {
     }
 
     /// Rounds to `count` digits after the decimal point.
-    mutating func round(toFraction count: Int) { round(toSignificant: point + count) }
+    mutating func round(toFractionDigits count: Int) { round(toSignificantDigits: point + count) }
 
-    private mutating func increment() {
+    private mutating func incrementLastDigit() {
         var index = digits.count - 1
         while index >= 0, digits[index] == 9 {
             digits[index] = 0

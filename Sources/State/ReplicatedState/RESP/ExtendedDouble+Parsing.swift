@@ -6,7 +6,8 @@ extension ExtendedDouble {
     /// Parses a number or an infinity. Returns nil for malformed text, white space, NaN or a value out of range.
     init?(_ bytes: ByteString) {
         let value: ExtendedDouble? = bytes.withUnsafeBytes { raw in
-            guard let text = DecimalText.numericText(raw), let value = ExtendedDouble.parse(text.lowercased())
+            guard let text = DecimalText.textIfNumeric(raw),
+                let value = ExtendedDouble.parse(text.lowercased())
             else {
                 return nil
             }
@@ -19,7 +20,7 @@ extension ExtendedDouble {
 
     private static func parse(_ text: String) -> ExtendedDouble? {
         var rest: ArraySlice<UInt8> = ArraySlice(text.utf8)
-        let isNegative: Bool = takeSign(from: &rest)
+        let isNegative: Bool = consumeSignIsNegative(from: &rest)
         if rest.elementsEqual("inf".utf8) || rest.elementsEqual("infinity".utf8) {
             return .infinity(isNegative: isNegative)
         }
@@ -44,14 +45,14 @@ extension ExtendedDouble {
         }
         let fraction: Int = digits - (point ?? digits)
         guard !isHexadecimal else {
-            return number.rounded(exponent: power - 4 * fraction, isNegative: isNegative)
+            return number.toExtendedDouble(powerOfTwo: power - 4 * fraction, isNegative: isNegative)
         }
         // Clamp the exponent: beyond these powers of ten, any input of the allowed length is zero or infinite.
         let tens: Int = min(max(power - fraction, -5_500), 5_000)
-        return number.scaled(tens: tens, isNegative: isNegative)
+        return number.toExtendedDouble(powerOfTen: tens, isNegative: isNegative)
     }
 
-    private static func takeSign(from rest: inout ArraySlice<UInt8>) -> Bool {
+    private static func consumeSignIsNegative(from rest: inout ArraySlice<UInt8>) -> Bool {
         guard let sign = rest.first, "+-".utf8.contains(sign) else { return false }
         rest.removeFirst()
         return sign == UInt8(ascii: "-")
@@ -69,7 +70,7 @@ extension ExtendedDouble {
     private static func parseExponent(in text: ArraySlice<UInt8>, after letter: Unicode.Scalar) -> Int? {
         guard let first = text.first else { return 0 }
         var rest: ArraySlice<UInt8> = text.dropFirst()
-        let isNegative: Bool = takeSign(from: &rest)
+        let isNegative: Bool = consumeSignIsNegative(from: &rest)
         guard first == UInt8(ascii: letter), !rest.isEmpty else { return nil }
         var power: Int = 0
         for byte in rest {
@@ -109,8 +110,8 @@ private struct BigUnsignedInteger {
     }
 
     /// Returns this number × 10^tens, rounded to an `ExtendedDouble`.
-    func scaled(tens: Int, isNegative: Bool) -> ExtendedDouble {
-        guard !limbs.isEmpty else { return rounded(exponent: 0, isNegative: isNegative) }
+    func toExtendedDouble(powerOfTen tens: Int, isNegative: Bool) -> ExtendedDouble {
+        guard !limbs.isEmpty else { return toExtendedDouble(powerOfTwo: 0, isNegative: isNegative) }
         var number: BigUnsignedInteger = self
         // Add low-order limbs for precision: each division removes less than a limb, and more than two limbs must remain.
         let added: Int = tens < 0 ? -tens / BigUnsignedInteger.fivesAtOnce + 3 : 0
@@ -121,11 +122,11 @@ private struct BigUnsignedInteger {
             }
             if tens < 0 { number.divide(by: fives) } else { number.multiply(by: fives) }
         }
-        return number.rounded(exponent: tens - 64 * added, isNegative: isNegative)
+        return number.toExtendedDouble(powerOfTwo: tens - 64 * added, isNegative: isNegative)
     }
 
     /// Returns this number × 2^exponent, rounded to an `ExtendedDouble`.
-    func rounded(exponent: Int, isNegative: Bool) -> ExtendedDouble {
+    func toExtendedDouble(powerOfTwo exponent: Int, isNegative: Bool) -> ExtendedDouble {
         let padded: [UInt64] = [0, 0, 0] + limbs
         let (count, shift): (Int, Int) = (padded.count, limbs.last?.leadingZeroBitCount ?? 0)
         let third: UInt64 = padded[count - 3]

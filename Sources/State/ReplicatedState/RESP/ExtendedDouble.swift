@@ -62,7 +62,7 @@ struct ExtendedDouble {
     }
 
     /// Multiplies by `factor` and converts to `Double`. As in C, the product is first rounded to extended precision.
-    func times(_ factor: UInt32) -> Double {
+    func doubleProduct(with factor: UInt32) -> Double {
         let product = ExtendedDouble(
             UInt128(significand) * UInt128(factor), exponent: exponent, isNegative: isNegative)
         return Double(
@@ -74,7 +74,7 @@ struct ExtendedDouble {
     var text: ByteString {
         guard significand != 0 else { return "0" }
         var digits = ExactDecimal(significand: significand, exponent: exponent)
-        digits.round(toFraction: 17)
+        digits.round(toFractionDigits: 17)
         return ByteString(digits.fixedNotation(isNegative: isNegative))
     }
 }

@@ -1,6 +1,6 @@
 /// Writes replies in RESP2 or RESP3 (redis.io/docs/reference/protocol-spec) into one growing buffer.
 ///
-/// A method that takes a count (`array`, `map`, …) writes only the header; the caller then writes the elements.
+/// A method that takes a count (`writeArrayHeader`, `writeMapHeader`, …) writes only the header; the caller then writes the elements.
 package struct RESPWriter {
     package var bytes: [UInt8] = []
     /// The RESP protocol version: 2 or 3.
@@ -15,36 +15,36 @@ package struct RESPWriter {
 
     // MARK: Types that are the same in RESP2 and RESP3
 
-    mutating func ok() { raw("+OK\r\n") }
+    mutating func writeOK() { writeRaw("+OK\r\n") }
 
-    mutating func simple(_ text: String) {
-        byte(UInt8(ascii: "+"))
+    mutating func writeSimpleString(_ text: String) {
+        writeByte(UInt8(ascii: "+"))
         bytes.append(contentsOf: text.utf8)
         writeCRLF()
     }
 
     /// Writes an error. `text` must begin with its code, such as `ERR`. Line breaks become spaces, because they would end the reply.
-    mutating func error(_ text: String) {
-        byte(UInt8(ascii: "-"))
-        for unit in text.utf8 { byte(unit == 13 || unit == 10 ? 32 : unit) }
+    mutating func writeError(_ text: String) {
+        writeByte(UInt8(ascii: "-"))
+        for unit in text.utf8 { writeByte(unit == 13 || unit == 10 ? 32 : unit) }
         writeCRLF()
     }
 
     /// Writes an error from bytes that needn't be UTF-8. Line breaks become spaces.
-    mutating func error(_ text: ByteString) {
-        byte(UInt8(ascii: "-"))
-        for unit in text.bytes { byte(unit == 13 || unit == 10 ? 32 : unit) }
+    mutating func writeError(_ text: ByteString) {
+        writeByte(UInt8(ascii: "-"))
+        for unit in text.bytes { writeByte(unit == 13 || unit == 10 ? 32 : unit) }
         writeCRLF()
     }
 
-    mutating func integer(_ value: Int) { writeHeader(UInt8(ascii: ":"), value) }
-    mutating func integer(_ value: Int64) { writeHeader(UInt8(ascii: ":"), Int(value)) }
+    mutating func writeInteger(_ value: Int) { writeHeader(UInt8(ascii: ":"), value) }
+    mutating func writeInteger(_ value: Int64) { writeHeader(UInt8(ascii: ":"), Int(value)) }
 
-    mutating func bulk(_ value: ByteString) {
-        value.withUnsafeBytes { bulk($0) }
+    mutating func writeBulk(_ value: ByteString) {
+        value.withUnsafeBytes { writeBulk($0) }
     }
 
-    mutating func bulk(_ value: UnsafeRawBufferPointer) {
+    mutating func writeBulk(_ value: UnsafeRawBufferPointer) {
         guard bytes.count < bytesMaximum else {
             isTooLong = true
             return
@@ -54,28 +54,28 @@ package struct RESPWriter {
         writeCRLF()
     }
 
-    mutating func bulk(_ text: String) {
+    mutating func writeBulk(_ text: String) {
         writeHeader(UInt8(ascii: "$"), text.utf8.count)
         bytes.append(contentsOf: text.utf8)
         writeCRLF()
     }
 
-    mutating func bulk(integer value: Int64) {
-        writeHeader(UInt8(ascii: "$"), DecimalText.width(of: value))
+    mutating func writeBulk(integer value: Int64) {
+        writeHeader(UInt8(ascii: "$"), DecimalText.characterCount(of: value))
         writeDecimal(Int(value))
         writeCRLF()
     }
 
-    mutating func array(_ count: Int) { writeHeader(UInt8(ascii: "*"), count) }
+    mutating func writeArrayHeader(_ count: Int) { writeHeader(UInt8(ascii: "*"), count) }
 
-    mutating func emptyArray() { raw("*0\r\n") }
+    mutating func writeEmptyArray() { writeRaw("*0\r\n") }
 
     // MARK: Types that differ between RESP2 and RESP3
 
-    mutating func null() { if isRESP3 { raw("_\r\n") } else { raw("$-1\r\n") } }
-    mutating func nullArray() { if isRESP3 { raw("_\r\n") } else { raw("*-1\r\n") } }
+    mutating func writeNull() { if isRESP3 { writeRaw("_\r\n") } else { writeRaw("$-1\r\n") } }
+    mutating func writeNullArray() { if isRESP3 { writeRaw("_\r\n") } else { writeRaw("*-1\r\n") } }
 
-    mutating func map(_ count: Int) {
+    mutating func writeMapHeader(_ count: Int) {
         if isRESP3 {
             writeHeader(UInt8(ascii: "%"), count)
         } else {
@@ -83,30 +83,34 @@ package struct RESPWriter {
         }
     }
 
-    mutating func set(_ count: Int) { writeHeader(isRESP3 ? UInt8(ascii: "~") : UInt8(ascii: "*"), count) }
-    mutating func push(_ count: Int) { writeHeader(isRESP3 ? UInt8(ascii: ">") : UInt8(ascii: "*"), count) }
+    mutating func writeSetHeader(_ count: Int) {
+        writeHeader(isRESP3 ? UInt8(ascii: "~") : UInt8(ascii: "*"), count)
+    }
+    mutating func writePushHeader(_ count: Int) {
+        writeHeader(isRESP3 ? UInt8(ascii: ">") : UInt8(ascii: "*"), count)
+    }
 
-    mutating func boolean(_ value: Bool) {
-        if isRESP3 { raw(value ? "#t\r\n" : "#f\r\n") } else { integer(value ? 1 : 0) }
+    mutating func writeBoolean(_ value: Bool) {
+        if isRESP3 { writeRaw(value ? "#t\r\n" : "#f\r\n") } else { writeInteger(value ? 1 : 0) }
     }
 
     /// Writes a floating-point number: a double in RESP3, a bulk string in RESP2.
-    mutating func double(_ value: Double) {
+    mutating func writeDouble(_ value: Double) {
         let text = DecimalText.formatScore(value)
         if isRESP3 {
-            byte(UInt8(ascii: ","))
+            writeByte(UInt8(ascii: ","))
             bytes.append(contentsOf: text)
             writeCRLF()
         } else {
-            text.withUnsafeBytes { bulk($0) }
+            text.withUnsafeBytes { writeBulk($0) }
         }
     }
 
     /// Writes human-readable text: a verbatim string of format `txt` in RESP3, a bulk string in RESP2.
-    mutating func verbatim(_ text: [UInt8]) {
-        guard isRESP3 else { return text.withUnsafeBytes { bulk($0) } }
+    mutating func writeVerbatim(_ text: [UInt8]) {
+        guard isRESP3 else { return text.withUnsafeBytes { writeBulk($0) } }
         writeHeader(UInt8(ascii: "="), text.count + 4)
-        raw("txt:")
+        writeRaw("txt:")
         bytes.append(contentsOf: text)
         writeCRLF()
     }
@@ -114,12 +118,12 @@ package struct RESPWriter {
     // MARK: Low-level output
 
     @inline(__always)
-    mutating func raw(_ text: StaticString) {
+    mutating func writeRaw(_ text: StaticString) {
         bytes.append(contentsOf: UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
     @inline(__always)
-    private mutating func byte(_ value: UInt8) { bytes.append(value) }
+    private mutating func writeByte(_ value: UInt8) { bytes.append(value) }
 
     @inline(__always)
     private mutating func writeCRLF() {
@@ -128,9 +132,9 @@ package struct RESPWriter {
     }
 
     private mutating func writeHeader(_ kind: UInt8, _ value: Int) {
-        byte(kind)
+        writeByte(kind)
         if value >= 0, value < 10 {
-            byte(48 &+ UInt8(truncatingIfNeeded: value))
+            writeByte(48 &+ UInt8(truncatingIfNeeded: value))
         } else {
             writeDecimal(value)
         }

@@ -98,10 +98,10 @@ package struct RequestParser {
                     arguments.removeAll(keepingCapacity: true)
                     requestBytes = 0
                     if bytes[position] != UInt8(ascii: "*") {
-                        if let step = readLine(bytes) { return step }
+                        if let step = readInlineCommand(bytes) { return step }
                         continue
                     }
-                    if let step = readCount(bytes) { return step }
+                    if let step = readArgumentCount(bytes) { return step }
                     continue
                 }
                 if let step = readArguments(bytes) { return step }
@@ -131,7 +131,7 @@ package struct RequestParser {
         return (number, index &+ 2)
     }
 
-    private mutating func readCount(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
+    private mutating func readArgumentCount(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         if let (count, end) = RequestParser.parseShortLength(bytes, at: position),
             count <= 10 || !isUnauthenticated
         {
@@ -144,7 +144,7 @@ package struct RequestParser {
             return isLineTooLong(bytes) ? .violation("too big mbulk count string") : .incomplete
         }
         let text = UnsafeRawBufferPointer(rebasing: bytes[(position + 1)..<line])
-        guard let count = DecimalText.integer(text), count <= argumentsMaximum else {
+        guard let count = DecimalText.parseInteger(text), count <= argumentsMaximum else {
             return .violation("invalid multibulk length")
         }
         if count > 10, isUnauthenticated { return .violation("unauthenticated multibulk length") }
@@ -157,7 +157,7 @@ package struct RequestParser {
     private mutating func readArguments(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         if length < 0 { readShortArguments(bytes) }
         while missing > 0 {
-            if length < 0, let step = readLength(bytes) { return step }
+            if length < 0, let step = readArgumentLength(bytes) { return step }
             if long != nil {
                 let taken = bytes[position...].prefix(length + 2 - long!.count)
                 long!.append(contentsOf: taken)
@@ -211,7 +211,7 @@ package struct RequestParser {
         return found
     }
 
-    private mutating func readLength(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
+    private mutating func readArgumentLength(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         guard let line = findLineEnd(bytes) else {
             return isLineTooLong(bytes) ? .violation("too big bulk count string") : .incomplete
         }
@@ -219,7 +219,7 @@ package struct RequestParser {
             return .violation("expected '$', got '\(Character(Unicode.Scalar(bytes[position])))'")
         }
         let text = UnsafeRawBufferPointer(rebasing: bytes[(position + 1)..<line])
-        guard let count = DecimalText.integer(text), count >= 0, count <= bulkBytesMaximum else {
+        guard let count = DecimalText.parseInteger(text), count >= 0, count <= bulkBytesMaximum else {
             return .violation("invalid bulk length")
         }
         if count > 16_384, isUnauthenticated { return .violation("unauthenticated bulk length") }
@@ -248,7 +248,7 @@ package struct RequestParser {
 
     // MARK: Inline commands
 
-    private mutating func readLine(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
+    private mutating func readInlineCommand(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
         var index = max(looked, position)
         while index < bytes.count, bytes[index] != 10 { index += 1 }
         looked = index
@@ -258,7 +258,8 @@ package struct RequestParser {
         }
         var end = index
         if end > position, bytes[end - 1] == 13 { end -= 1 }
-        guard let words = InlineWords.split(UnsafeRawBufferPointer(rebasing: bytes[position..<end])) else {
+        guard let words = InlineCommandSplitter.split(UnsafeRawBufferPointer(rebasing: bytes[position..<end]))
+        else {
             return .violation("unbalanced quotes in request")
         }
         position = index + 1
@@ -269,7 +270,7 @@ package struct RequestParser {
 }
 
 /// Splits an inline command into words as Redis does (sds.c, sdssplitargs), with quotes, and escapes inside double quotes.
-enum InlineWords {
+enum InlineCommandSplitter {
     /// Splits `line` into words. Returns nil if a quote isn't closed, or if a closing quote is followed by anything but a space.
     static func split(_ line: UnsafeRawBufferPointer) -> [ByteString]? {
         var words: [ByteString] = []

@@ -10,7 +10,7 @@ extension ReplicatedStore {
     /// Gives the local replica a new ID, which must never have been used for a write. This store must not have written yet.
     mutating func adoptReplicaID(_ replica: ReplicaID) {
         precondition(seen[0] == 0, "a replica's name changes before its first change only")
-        replicas.rename(0, replica)
+        replicas.renameReplica(at: 0, to: replica)
     }
 }
 

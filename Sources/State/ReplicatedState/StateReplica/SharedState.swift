@@ -15,17 +15,17 @@ package protocol SharedState: SendableMetatype {
     /// Prepares for shutdown. The process will exit soon, but keeps running for a moment.
     mutating func beginShutdown(at now: Now, effects: inout [StateReplica.Effect])
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
-    mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [StateReplica.Effect])
-    mutating func endTurn(at now: Now, effects: inout [StateReplica.Effect])
+    mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [StateReplica.Effect])
+    mutating func endEventLoopTurn(at now: Now, effects: inout [StateReplica.Effect])
     /// Removes and returns the jobs to run on other threads after a turn; see LargeWork.swift.
-    mutating func takeJobs() -> [BackgroundJob]
+    mutating func takeBackgroundJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
 
     // MARK: Clients
 
     mutating func setScriptEngine(_ engine: any ScriptEngine)
     /// Sets a callback that receives the keepalive to send while a call into this replica takes long, or nil if none is needed.
-    mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void)
+    mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void)
     mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID?
     mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
     mutating func handleClientClosed(_ client: ClientID, at now: Now)
@@ -42,8 +42,10 @@ package protocol SharedState: SendableMetatype {
 
     /// The Raft role: `leader`, `follower` or `learner` once caught up, and otherwise `waiting`. Nil under eventual consistency.
     var role: String? { get }
-    mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
-    mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
+    mutating func handleReplicaConnected(
+        _ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
+    mutating func handleReplicaDisconnected(
+        _ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func receive(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     /// Delivers a message that another workload has published to the local clients.
@@ -57,7 +59,7 @@ extension StateReplica: SharedState {
     }
 
     /// Does nothing. No peer waits for an eventually consistent replica, so it needs no keepalive.
-    package mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void) {}
+    package mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
     package var inlineSyncThreshold: MonotonicTime.Duration {
         mutating get { repliesAwaitDiskSync ? Limits.stateSyncTimeout : .milliseconds(0) }
@@ -71,7 +73,7 @@ extension StrongReplica: SharedState {
         return appliedIndex < core.commitIndex
             ? "waiting" : core.members.isVoter(core.id) ? "follower" : "learner"
     }
-    package mutating func registerKeepalive(with give: @escaping (GroupKeepalive?) -> Void) {
+    package mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void) {
         pulseGiven = give
     }
     /// A leader gets a shorter threshold, because it can make progress without its own disk once the followers have its entries.

@@ -15,16 +15,16 @@
 import Primitives
 
 /// An eventually consistent replica's bookkeeping for background jobs.
-struct ReplicaJobState {
+struct BackgroundJobState {
     enum MergeStage {
-        case decoding(DecodingJob)
+        case decoding(DeltaDecodingJob)
         case joining
         /// The merge is being applied in parts. The value holds the mutations that the keyspace doesn't have yet.
         case applying(ArraySlice<Mutation>)
     }
 
     /// The job that currently holds the store. Meanwhile the replica's own `store` has no keys, and must not be changed.
-    var job: StoreJob?
+    var job: StoreUpdateJob?
     var join: MergeStage?
     /// The gossip inputs that arrived while the store was busy, and their total size.
     var inbox: [StateGossip.Input] = []
@@ -40,10 +40,10 @@ struct ReplicaJobState {
     var closesNext = false
 }
 
-final class StoreJob: BackgroundJob, @unchecked Sendable {
+final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
     enum Work {
         case commit([Mutation])
-        case join(DecodingJob)
+        case join(DeltaDecodingJob)
     }
 
     private var work: Work?
@@ -70,20 +70,24 @@ final class StoreJob: BackgroundJob, @unchecked Sendable {
         var found: [StateGossip.Effect] = []
         switch work.take() {
         case .commit(let mutations)?:
-            store.commitAll(mutations, at: now) { found.append(.joined($0)) }
+            store.commitInBatches(mutations, at: now) { found.append(.joined($0)) }
             gossip.handle(.committed, store: &store, at: now, effects: &found)
         case .join(let decoded)?:
-            gossip.join(decoded.deltas, from: decoded.peer, &store, now, &found)
+            gossip.joinDeferredDeltas(decoded.deltas, from: decoded.peer, &store, now, &found)
             decoded.deltas = []
         case nil: break
         }
         for effect in found {
             if case .joined(let delta) = effect { checksums.append(CRC32C.checksum(delta)) }
-            if case .apply(let some) = effect { some.forEach(addInParts) } else { effects.append(effect) }
+            if case .apply(let some) = effect {
+                some.forEach(appendSplitMutation)
+            } else {
+                effects.append(effect)
+            }
         }
     }
 
-    private func addInParts(_ mutation: Mutation) {
+    private func appendSplitMutation(_ mutation: Mutation) {
         guard case .insertElements(let key, let index, let elements) = mutation else {
             return mutations.append(mutation)
         }
@@ -95,7 +99,7 @@ final class StoreJob: BackgroundJob, @unchecked Sendable {
 }
 
 /// A job that decodes another replica's deltas to find the keys that they change.
-final class DecodingJob: BackgroundJob, @unchecked Sendable {
+final class DeltaDecodingJob: BackgroundJob, @unchecked Sendable {
     let peer: InstanceID
     var deltas: [[UInt8]]
     var lock = KeyLock()
@@ -110,8 +114,8 @@ final class DecodingJob: BackgroundJob, @unchecked Sendable {
         var last: ByteString?
         for bytes in deltas {
             for operation in (try? Delta(encoded: bytes))?.operations ?? [] {
-                if case .deleteAll = operation.action { return lock.add(nil) }
-                if operation.key != last { lock.add(operation.key) }
+                if case .deleteAll = operation.action { return lock.addKey(nil) }
+                if operation.key != last { lock.addKey(operation.key) }
                 last = operation.key
             }
         }
@@ -119,7 +123,7 @@ final class DecodingJob: BackgroundJob, @unchecked Sendable {
 }
 
 extension StateReplica {
-    package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
+    package mutating func takeBackgroundJobs() -> [BackgroundJob] { server.keyspace.large.takePendingJobs() }
 
     /// Whether background work is in progress, so that the keyspace and the store may differ.
     package var hasBackgroundWork: Bool {
@@ -136,30 +140,30 @@ extension StateReplica {
         if let last = background.records?.last, durable >= last || server.writeRefusal != nil {
             background.records = nil
         }
-        guard background.job == nil else { return server.finishJob(now: now) }
+        guard background.job == nil else { return server.finishCommandJob(now: now) }
         if background.records == nil {
             // Commit local changes first, because they must be in the store before a remote delta is merged.
-            if commitOrStartJob(at: now) {
+            if commitOrStartCommitJob(at: now) {
                 background.isCatchingUp = wasLent
-                return updateClientHolds()
+                return updateClientBackpressure()
             }
             background.answered = .max
-            continueJoin(at: now)
+            continueMergingDeltas(at: now)
         }
         // Handle other replicas' messages before the waiting writers, so that a series of large commands can't starve them.
         for _ in 0..<(server.keyspace.large.holdsWriters ? background.inbox.count : 2) where mayReadInbox {
             let input = background.inbox.removeFirst()
             if case .message(_, let bytes) = input { background.inboxBytes -= bytes.count }
-            handle(input, at: now)
+            handleGossipInput(input, at: now)
         }
         if !hasBackgroundWork { runGossipRoundIfDue(at: now) }
         if background.job == nil, background.records == nil, !isJoining { releaseStoreLock() }
-        updateClientHolds()
+        updateClientBackpressure()
         if server.keyspace.large.holdsWriters, !mustWritersWait {
             server.keyspace.large.holdsWriters = false
             server.retryLockedRequests()
         }
-        server.finishJob(now: now)
+        server.finishCommandJob(now: now)
     }
 
     /// Whether another replica's delta is being merged or applied, so that its keys are locked.
@@ -182,7 +186,7 @@ extension StateReplica {
 
     /// Updates which clients must wait and which may be answered. This method must not run requests, because it is also called
     /// after the turn's changes have been committed.
-    mutating func updateClientHolds() {
+    mutating func updateClientBackpressure() {
         if !isDiskBacklogged { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
         server.committed = background.answered
@@ -211,20 +215,20 @@ extension StateReplica {
     }
 
     /// Commits the recorded mutations, in a background job if they are large. Returns true if a job now holds the store.
-    mutating func commitOrStartJob(at now: Now) -> Bool {
+    mutating func commitOrStartCommitJob(at now: Now) -> Bool {
         guard background.job == nil else { return true }
         // Under `fsync: always`, start a job only if no other work is using the store lock or `background.records`.
         guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
         else {
-            commit(at: now)
+            commitPendingMutations(at: now)
             server.keyspace.large.batch += 1
             return false
         }
         let mutations = server.takeMutations()
         if settings.fsync == .always {
             var lock = KeyLock(holdsReads: true)
-            for mutation in mutations.prefix(Limits.largeElements + 1) { lock.add(mutation.key) }
-            if mutations.count > Limits.largeElements { lock.add(nil) }
+            for mutation in mutations.prefix(Limits.largeElements + 1) { lock.addKey(mutation.key) }
+            if mutations.count > Limits.largeElements { lock.addKey(nil) }
             server.keyspace.large.storeLock = lock
             for id in server.listed { server.clients[id]?.seen = server.keyspace.large.batch }
         }
@@ -233,8 +237,8 @@ extension StateReplica {
         return true
     }
 
-    private mutating func handStoreToJob(for work: StoreJob.Work, at now: Now) {
-        let job = StoreJob(work, store, gossip, partSize: partSize, at: now)
+    private mutating func handStoreToJob(for work: StoreUpdateJob.Work, at now: Now) {
+        let job = StoreUpdateJob(work, store, gossip, partSize: partSize, at: now)
         store.entries.removeAll()
         store.log = DeltaLog()
         store.open = nil
@@ -245,7 +249,7 @@ extension StateReplica {
         server.keyspace.large.jobs.append(job)
     }
 
-    mutating func reclaimStore(from job: StoreJob, at now: Now) {
+    mutating func reclaimStore(from job: StoreUpdateJob, at now: Now) {
         swap(&store, &job.store)
         swap(&gossip, &job.gossip)
         background.job = nil
@@ -276,7 +280,7 @@ extension StateReplica {
 
     /// Handles a gossip input now, or queues it until the store is free.
     mutating func handleOrQueueGossip(_ input: StateGossip.Input, at now: Now) {
-        if background.inbox.isEmpty, mayJoin { return handle(input, at: now) }
+        if background.inbox.isEmpty, mayJoin { return handleGossipInput(input, at: now) }
         if case .message(_, let bytes) = input {
             // If the queue is full, drop the message as if the network had lost it.
             guard background.inboxBytes < Limits.earlyDeltaBytesMaximum else { return }
@@ -285,14 +289,14 @@ extension StateReplica {
         background.inbox.append(input)
     }
 
-    mutating func beginJoin(_ deltas: [[UInt8]], from peer: InstanceID) {
-        let job = DecodingJob(deltas, from: peer)
+    mutating func beginMergingDeltas(_ deltas: [[UInt8]], from peer: InstanceID) {
+        let job = DeltaDecodingJob(deltas, from: peer)
         background.join = .decoding(job)
         server.keyspace.large.jobs.append(job)
     }
 
     /// Advances the merge of another replica's large delta by one step. All local changes must already be in the store.
-    private mutating func continueJoin(at now: Now) {
+    private mutating func continueMergingDeltas(at now: Now) {
         switch background.join {
         case .decoding(let job)? where job.isDone && server.background.command == nil:
             // Wait until all local mutations are committed. Clients woken by a correction from the store may have made more.
@@ -318,7 +322,7 @@ extension StateReplica {
             if rest.isEmpty {
                 server.keyspace.large.freeInBackground((rest, server.keyspace.large.storeLock.take()))
             }
-            server.apply(part: part, isLast: rest.isEmpty, now: now)
+            server.applyPartialChange(part, isLast: rest.isEmpty, now: now)
             if rest.isEmpty { server.retryLockedRequests() }
         default: break
         }
@@ -327,7 +331,7 @@ extension StateReplica {
 
 extension ReplicatedStore {
     /// Returns whether a delta removes many elements or, if `isShared` is true, changes a large collection in any way.
-    func isLarge(_ delta: Delta, from threshold: Int, isShared: Bool) -> Bool {
+    func isLargeDelta(_ delta: Delta, threshold: Int, isSnapshotRunning isShared: Bool) -> Bool {
         var elements = 0
         for operation in delta.operations {
             switch operation.action {

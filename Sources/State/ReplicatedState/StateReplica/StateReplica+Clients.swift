@@ -5,7 +5,7 @@ import Primitives
 extension StateReplica {
     /// Registers a new client connection. Returns nil if the connection limit is reached.
     package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
-        server.open(address: address, localAddress: local, now: now)
+        server.openConnection(address: address, localAddress: local, now: now)
     }
 
     package mutating func receive(
@@ -14,11 +14,15 @@ extension StateReplica {
         // Ignore input after this replica has announced its shutdown, because the other replicas wouldn't receive the changes.
         if case .left = phase { return }
         server.receive(bytes, from: client, now: now)
-        if isServing, background.job == nil { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
+        if isServing, background.job == nil {
+            StateReplica.stageStringMutations(from: &server.keyspace, into: &store, at: now)
+        }
     }
 
     /// Moves the leading mutations that set plain strings into this turn's delta early; see `ReplicatedStore.stagePlainStrings`.
-    private static func absorb(_ keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now) {
+    private static func stageStringMutations(
+        from keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now
+    ) {
         let count = keyspace.mutations.count
         store.stagePlainStrings(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
         keyspace.mutationPositions.removeAll(keepingCapacity: true)
@@ -30,12 +34,12 @@ extension StateReplica {
     }
 
     package mutating func handleClientClosed(_ client: ClientID, at now: Now) {
-        server.close(client, now: now)
+        server.handleConnectionClosed(client, now: now)
     }
 
     /// Records that the client has stopped reading its replies, or has resumed.
     package mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool) {
-        server.setPaused(client, isPaused)
+        server.setOutputPaused(client, isPaused)
     }
 
     /// Returns whether to read from the client. The method is `mutating` only to avoid copying the whole replica for the call.
@@ -98,24 +102,29 @@ final class ReplicaStatistics {
 }
 
 extension StateReplica {
-    static func hooks(_ facts: ReplicaStatistics, _ published: PublishedMessages) -> StateHooks {
-        var hooks = StateHooks()
+    static func makeServerHooks(_ facts: ReplicaStatistics, _ published: PublishedMessageQueue)
+        -> StateServerHooks
+    {
+        var hooks = StateServerHooks()
         hooks.sections = [
             (name: "crdt", heading: "CRDT", fields: { facts.crdtFields }),
-            (name: "storage", heading: "Storage", fields: { facts.log?.fields(fsync: facts.fsync) ?? [] }),
+            (
+                name: "storage", heading: "Storage",
+                fields: { facts.log?.infoFields(fsync: facts.fsync) ?? [] }
+            ),
         ]
         hooks.acknowledgedReplicas = { facts.acknowledged }
         hooks.beginSnapshot = { facts.wantsSnapshot = true }
         hooks.lastSnapshot = { facts.lastSnapshot }
         hooks.replicas = { facts.replicas }
-        hooks.forget = { facts.scheduleReplicaRemoval($0) }
+        hooks.forget = { facts.scheduleRemovalOrReturnError($0) }
         hooks.published = { published.messages.append(($0, $1)) }
         return hooks
     }
 
     /// Updates the number of replicas that WAIT reports, after a peer has reported its progress.
-    mutating func updateAcknowledgedCount() {
-        facts.acknowledged = gossip.acknowledgementCount(of: store.version[store.replica], store: store)
+    mutating func updateAcknowledgingReplicaCount() {
+        facts.acknowledged = gossip.peerCount(acknowledging: store.version[store.replica], store: store)
     }
 
     mutating func refreshStatistics() {
@@ -159,7 +168,7 @@ extension ReplicaStatistics {
 }
 
 extension StateLogStatus {
-    func fields(fsync: String) -> [(String, String)] {
+    func infoFields(fsync: String) -> [(String, String)] {
         [
             ("storage_fsync", fsync),
             ("storage_records", String(last)),

@@ -7,8 +7,8 @@ import Primitives
 
 extension StateReplica {
     /// Applies this turn's CRDT.FORGET commands to the store, and writes newly removed replicas to the log.
-    mutating func persistDepartures() {
-        for hash in facts.leaving { store.removeReplica(hash) }
+    mutating func persistRemovedReplicas() {
+        for hash in facts.leaving { store.removeReplica(withHash: hash) }
         if !facts.leaving.isEmpty { refreshReplicaList() }
         facts.leaving.removeAll()
         guard store.removed != keptDepartures else { return }
@@ -24,8 +24,8 @@ extension StateReplica {
 
     /// Replays a log record of a permanently removed replica. The record has no effect on data if the log has no changes of that
     /// replica.
-    mutating func recoverDeparture(_ payload: [UInt8]) {
-        store.removeReplica(payload.reduce(0) { $0 << 8 | UInt64($1) })
+    mutating func replayReplicaRemoval(_ payload: [UInt8]) {
+        store.removeReplica(withHash: payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
 
     // MARK: Announcing a clean shutdown
@@ -40,8 +40,8 @@ extension StateReplica {
     /// writes.
     mutating func finishShutdownIfIdle(at now: Now) {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
-        commit(at: now)
-        persistDepartures()
+        commitPendingMutations(at: now)
+        persistRemovedReplicas()
         announceShutdown(at: now)
         phase = .left
         effects.append(.leads(false))
@@ -50,9 +50,9 @@ extension StateReplica {
     mutating func announceShutdown(at now: Now) {
         if !gossip.peers.isEmpty, let delta = store.writeFinalChange(at: now) {
             persistDelta(delta.encoded())
-            runGossip(.committed, at: now)
+            passInputToGossip(.committed, at: now)
         }
-        let own = (name: store.replica, counter: store.counter(of: store.replica))
+        let own = (name: store.replica, counter: store.lastSeenCounter(of: store.replica))
         for peer in gossip.peerIDs { sendShutdownNotices(peer, [own]) }
     }
 
@@ -60,22 +60,23 @@ extension StateReplica {
         _ peer: InstanceID, _ ended: [(name: ReplicaID, counter: UInt64)]
     ) {
         var message = CompactWriter()
-        message.byte(MessageKind.farewell)
+        message.writeByte(MessageKind.farewell)
         for (name, counter) in ended {
             name.encode(into: &message)
-            message.unsigned(counter)
+            message.writeVarint(counter)
         }
         effects.append(.send(message.bytes, to: peer))
     }
 
     mutating func receiveShutdownNotices(_ message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
-        guard let speaker = gossip.peers.first(where: { $0.id == peer })?.replica, store.isAdmitted(speaker)
+        guard let speaker = gossip.peers.first(where: { $0.id == peer })?.replica,
+            store.acceptsChanges(from: speaker)
         else { return }
         var reader = CompactReader(Array(message))
-        do throws(CompactError) {
+        do throws(CompactDecodingError) {
             while reader.remaining > 0 {
                 let name = try ReplicaID(from: &reader)
-                store.recordShutdownNotice(of: name, after: try reader.unsigned(), at: now.monotonic)
+                store.recordShutdownNotice(of: name, after: try reader.readVarint(), at: now.monotonic)
             }
         } catch {
             reportRejection(.malformed(error), of: peer, at: now)
@@ -85,8 +86,8 @@ extension StateReplica {
     /// Records which replicas are connected. Writes a log record for each replica that has shut down cleanly and is no longer
     /// waited for.
     mutating func updateAbsentReplicas(at now: Now) {
-        store.updatePresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
-        for name in store.closeShutDownReplicas(at: now.monotonic) {
+        store.updateReplicaPresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
+        for name in store.markShutDownReplicasAsLeft(at: now.monotonic) {
             var record = CompactWriter()
             name.encode(into: &record)
             do { lastRecord = try log.append(record.bytes, type: RecordType.end, isReserved: true) } catch {
@@ -109,7 +110,7 @@ extension StateReplica {
         guard !ended.isEmpty, endsTold.rounds & (endsTold.rounds - 1) == 0 else { return }
         for peer in gossip.peers {
             guard let replica = peer.replica else { continue }
-            let updates = ended.filter { !store.knows(replica, endOf: $0.name) }
+            let updates = ended.filter { !store.hasPeer(replica, stoppedAccepting: $0.name) }
             if !updates.isEmpty { sendShutdownNotices(peer.id, updates) }
         }
     }
@@ -154,7 +155,7 @@ extension ReplicaStatistics {
 
     /// Schedules a replica's permanent removal for the end of the turn. Returns an error message if that isn't allowed, and
     /// otherwise nil.
-    func scheduleReplicaRemoval(_ hash: UInt64) -> String? {
+    func scheduleRemovalOrReturnError(_ hash: UInt64) -> String? {
         guard let own = names.first, own.hash != hash else {
             return "a replica cannot forget itself: stop it, then run this command on another replica"
         }

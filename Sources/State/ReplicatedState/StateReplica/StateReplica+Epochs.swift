@@ -24,18 +24,18 @@ extension StateReplica {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
         else { return }
-        scheduleEpochRestart(for: store.replica.epoch)
+        scheduleRestartWithNewEpoch(after: store.replica.epoch)
     }
 
     /// Records in the log that epoch `used` is taken. The process exits once that record is durable, so that it restarts with a
     /// later epoch.
-    mutating func scheduleEpochRestart(for used: UInt32) {
+    mutating func scheduleRestartWithNewEpoch(after used: UInt32) {
         guard restartRecord == nil, persistEpoch(used) else { return }
         restartRecord = lastRecord
         log.requestSync()
     }
 
-    mutating func restartIfDue() {
+    mutating func exitIfEpochRestartIsDue() {
         guard let record = restartRecord, durable >= record else { return }
         effects.append(
             .failed(

@@ -3,22 +3,23 @@
 import Primitives
 
 extension StateReplica {
-    package mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
+    package mutating func handleReplicaConnected(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         guard isServing else { return early.append(peer) }
         handleOrQueueGossip(.peerUp(peer), at: now)
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
-    package mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
+    package mutating func handleReplicaDisconnected(_ peer: InstanceID, at now: Now, effects: inout [Effect])
+    {
         early.removeAll { $0 == peer }
         guard isServing else { return }
         handleOrQueueGossip(.peerDown(peer), at: now)
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
     /// Contacts the peers that connected while the log was being read, now that the store is complete and has its epoch.
-    mutating func contactEarlyPeers(at now: Now) {
-        for peer in early { runGossip(.peerUp(peer), at: now) }
+    mutating func addPeersConnectedDuringLoad(at now: Now) {
+        for peer in early { passInputToGossip(.peerUp(peer), at: now) }
         early = []
     }
 
@@ -35,17 +36,17 @@ extension StateReplica {
         case MessageKind.published: receive(published: message.dropFirst(), from: peer, at: now)
         default: effects.append(.log(.info, "unknown message kind \(kind) from replica \(peer)"))
         }
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
     /// Processes a gossip input while no background job holds the store. A message still starts with its `MessageKind` byte.
-    mutating func handle(_ input: StateGossip.Input, at now: Now) {
+    mutating func handleGossipInput(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             switch input {
             case .peerUp(let peer), .peerDown(let peer): routes?.removePeer(peer)
             default: break
             }
-            runGossip(input, at: now)
+            passInputToGossip(input, at: now)
             if case .peerDown = input { updateAbsentReplicas(at: now) }
             return refreshReplicaList()
         }
@@ -53,10 +54,10 @@ extension StateReplica {
             return receiveShutdownNotices(message.dropFirst(), from: peer, at: now)
         }
         // Commit local changes first, because they must be in the store before remote deltas are merged.
-        commit(at: now)
+        commitPendingMutations(at: now)
         gossip.isSnapshotRunning = server.keyspace.large.isSnapshotRunning
-        runGossip(.message(from: peer, Array(message.dropFirst())), at: now)
-        if let (deltas, peer) = gossip.deferred.take() { beginJoin(deltas, from: peer) }
+        passInputToGossip(.message(from: peer, Array(message.dropFirst())), at: now)
+        if let (deltas, peer) = gossip.deferred.take() { beginMergingDeltas(deltas, from: peer) }
     }
 
     /// The kinds of message, as given by the first byte.
@@ -74,12 +75,12 @@ extension StateReplica {
         updateAbsentReplicas(at: now)
         store.collectGarbage()
         loneWeight = Limits.loneLogBytes
-        runGossip(.deadline, at: now)
+        passInputToGossip(.deadline, at: now)
         relayShutdownNotices()
         refreshReplicaList()
     }
 
-    mutating func runGossip(_ input: StateGossip.Input, at now: Now) {
+    mutating func passInputToGossip(_ input: StateGossip.Input, at now: Now) {
         var found: [StateGossip.Effect] = []
         gossip.handle(input, store: &store, at: now, effects: &found)
         handleGossipEffects(found, at: now)
@@ -96,14 +97,14 @@ extension StateReplica {
                 clockRefusals.removeAll()
             case .kept(let values): effects.append(.log(.warning, values.description))
             case .apply(let mutations): applyToKeyspace(mutations, at: now)
-            case .acknowledged: updateAcknowledgedCount()
+            case .acknowledged: updateAcknowledgingReplicaCount()
             case .refused(let peer, let refusal): reportRejection(refusal, of: peer, at: now)
             case .refusedBy(let peer, let isPermanent):
-                reportRejection(isPermanent: isPermanent, by: peer, at: now)
+                reportRejectionByPeer(isPermanent: isPermanent, peer: peer, at: now)
                 if !isPermanent { restartIfClockJumped(at: now) }
             }
         }
-        if let used = gossip.usedEpoch { scheduleEpochRestart(for: used) }
+        if let used = gossip.usedEpoch { scheduleRestartWithNewEpoch(after: used) }
         // Update the list of connected replicas immediately, because CRDT.FORGET checks it.
         if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { refreshReplicaList() }
     }
@@ -117,22 +118,27 @@ extension StateReplica {
         defer { published.messages.removeAll(keepingCapacity: true) }
         for (channel, text) in published.messages {
             effects.append(.published(text, to: channel))
-            guard routes != nil, channel == MessageRoutes.routeChannel else {
+            guard routes != nil, channel == PublishedMessageRoutes.routeChannel else {
                 let peers: [InstanceID] = gossip.peerIDs
-                send(text.bytes, on: channel, to: routes?.takeRecipients(among: peers) ?? peers)
+                sendPublishedMessage(
+                    text.bytes, on: channel, to: routes?.takeNextMessageRecipients(from: peers) ?? peers)
                 continue
             }
-            routes?.setNextRoute(text.bytes)
-            guard let (host, peers) = routes?.takeHostAnnouncements(among: gossip.peerIDs) else { continue }
-            send(host, on: MessageRoutes.hostChannel, to: peers)
+            routes?.setRouteOfNextMessage(text.bytes)
+            guard let (host, peers) = routes?.takePendingHostAnnouncement(for: gossip.peerIDs) else {
+                continue
+            }
+            sendPublishedMessage(host, on: PublishedMessageRoutes.hostChannel, to: peers)
         }
     }
 
-    /// Enables routing of published messages to selected hosts; see `MessageRoutes`.
-    package mutating func enableMessageRouting() { routes = MessageRoutes() }
+    /// Enables routing of published messages to selected hosts; see `PublishedMessageRoutes`.
+    package mutating func enableMessageRouting() { routes = PublishedMessageRoutes() }
 
-    private mutating func send(_ text: [UInt8], on channel: ByteString, to peers: [InstanceID]) {
-        let message: [UInt8] = PublishedMessages.encoded(text, on: channel)
+    private mutating func sendPublishedMessage(
+        _ text: [UInt8], on channel: ByteString, to peers: [InstanceID]
+    ) {
+        let message: [UInt8] = PublishedMessageQueue.encoded(text, on: channel)
         guard message.count <= Limits.stateMessageBytesMaximum else {
             return effects.append(
                 .log(.info, "a published message of \(message.count) bytes is too large to replicate"))
@@ -141,18 +147,18 @@ extension StateReplica {
     }
 
     private mutating func receive(published message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
-        guard let (channel, text) = PublishedMessages.decode(message) else { return }
-        if routes != nil, channel == MessageRoutes.hostChannel {
+        guard let (channel, text) = PublishedMessageQueue.decode(message) else { return }
+        if routes != nil, channel == PublishedMessageRoutes.hostChannel {
             routes?.record(host: text.bytes, of: peer)
         } else {
             server.publish(text, to: channel)
         }
-        if routes?.knowsHost(peer) == true { gossip.markQuiet(peer, at: now.monotonic) }
+        if routes?.knowsHost(of: peer) == true { gossip.markPeerQuiet(peer, at: now.monotonic) }
     }
 }
 
 /// The messages that clients published during a turn; the server's hook writes here while a command runs.
-final class PublishedMessages {
+final class PublishedMessageQueue {
     var messages: [(channel: ByteString, message: ByteString)] = []
 
     /// Encodes a published message for sending to other replicas.

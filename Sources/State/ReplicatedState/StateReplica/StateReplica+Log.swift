@@ -7,18 +7,18 @@ extension StateReplica {
         for job in jobs {
             switch job {
             case .perform(let job): effects.append(.perform(job))
-            case .chunk(let piece): recover(piece)
+            case .chunk(let piece): recoverSnapshotChunk(piece)
             case .forget: snapshot = nil
             case .record(_, let type, let payload):
                 restoreFromSnapshot(at: now)
-                recover(type, payload, at: now)
+                replayRecord(type: type, payload: payload, at: now)
             case .opened(let opening): beginEpoch(opening, at: now)
             case .refused(let refusal):
                 effects.append(.failed(refusal.description(in: .eventual, other: settings.otherFiles)))
             case .durable(let record):
                 durable = record
                 if case .beginning(let awaited) = phase, record >= awaited { startServing(at: now) }
-                restartIfDue()
+                exitIfEpochRestartIsDue()
             case .snapshotWanted: isSnapshotWanted = true
             case .snapshotRoom: writeSnapshot()
             case .snapshotDone(let record):
@@ -48,8 +48,8 @@ extension StateReplica {
 
     // MARK: Opening
 
-    private mutating func recover(_ piece: [UInt8]) {
-        var found = snapshot ?? StateImport()
+    private mutating func recoverSnapshotChunk(_ piece: [UInt8]) {
+        var found = snapshot ?? StateStreamDecoder()
         snapshot = nil
         do { try found.append(piece) } catch {
             // Each chunk has passed its checksum, so this is an unsupported format rather than corruption.
@@ -67,13 +67,13 @@ extension StateReplica {
             store = try ReplicatedStore(
                 replica: store.replica, hash: server.keyspace.hash, restoring: found)
             store.absentLogBytesMaximum = bound
-            server.apply(store.visibleContents(), now: now)
+            server.apply(store.mutationsForVisibleContents(), now: now)
         } catch {
             effects.append(.failed("cannot restore the snapshot: \(error)"))
         }
     }
 
-    private mutating func recover(_ type: UInt8, _ payload: [UInt8], at now: Now) {
+    private mutating func replayRecord(type: UInt8, payload: [UInt8], at now: Now) {
         switch type {
         case RecordType.epoch where payload.count == 4:
             lastEpoch = max(lastEpoch, payload.reduce(0) { $0 << 8 | UInt32($1) })
@@ -81,13 +81,13 @@ extension StateReplica {
             do {
                 let delta = try Delta(encoded: payload)
                 // The delta's time was accepted once, and stays valid even if the clock has been set back since.
-                store.clock.restore(delta.time)
-                server.apply(try store.join(delta, at: now), now: now)
+                store.clock.restoreTimestamp(delta.time)
+                server.apply(try store.joinDelta(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
             } catch {
                 effects.append(.log(.error, "cannot merge a log record: \(error)"))
             }
-        case RecordType.departure where payload.count == 8: recoverDeparture(payload)
+        case RecordType.departure where payload.count == 8: replayReplicaRemoval(payload)
         case RecordType.end:
             var reader = CompactReader(payload)
             if let name = try? ReplicaID(from: &reader) { store.replayShutdown(of: name) }
@@ -135,7 +135,7 @@ extension StateReplica {
     private mutating func startServing(at now: Now) {
         phase = .serving
         // Write any follow-up changes (amendments) that were still pending when the last process exited while merging remote changes.
-        if let amended = store.writeAmendments(at: now) {
+        if let amended = store.writePendingAmendments(at: now) {
             persistDelta(store.committed)
             server.apply(amended, now: now)
         }
@@ -144,7 +144,7 @@ extension StateReplica {
         refreshStatistics()
         refreshReplicaList()
         effects.append(.ready)
-        contactEarlyPeers(at: now)
+        addPeersConnectedDuringLoad(at: now)
     }
 }
 
@@ -152,13 +152,13 @@ extension StateReplica {
 
 extension StateReplica {
     /// The progress of saving a state transferred from another replica, which no log record contains.
-    enum TransferSaveStatus {
+    enum TransferredStateSaveStatus {
         case kept
         case wanted
         case inSnapshot
     }
 
-    mutating func beginSnapshot() {
+    mutating func beginSnapshotIfNeeded() {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false
             isSnapshotWanted = true
@@ -201,7 +201,7 @@ extension StateReplica {
 /// A job that sorts and encodes a copy of the store. Each run produces the next megabyte of the snapshot.
 final class SnapshotJob: BackgroundJob, @unchecked Sendable {
     private var store: ReplicatedStore?
-    private var export: StateExport?
+    private var export: StateStreamEncoder?
     var pieces: [[UInt8]] = []
 
     init(_ store: ReplicatedStore) {
@@ -213,9 +213,9 @@ final class SnapshotJob: BackgroundJob, @unchecked Sendable {
     var isComplete: Bool { store == nil && export == nil }
 
     override func run() {
-        if let store = store.take() { export = StateExport(store) }
+        if let store = store.take() { export = StateStreamEncoder(store) }
         while pieces.count < Limits.stateSnapshotUnwrittenBytesMaximum / Limits.stateChunkBytesMaximum {
-            guard let piece = export?.next(Limits.stateChunkBytesMaximum) else {
+            guard let piece = export?.nextChunk(maximumSize: Limits.stateChunkBytesMaximum) else {
                 export = nil
                 return
             }

@@ -7,9 +7,11 @@ extension StateReplica {
         facts.refusals &+= 1
         if case .join(.clock(.ahead(let milliseconds, _), let origin)) = refusal {
             clockRefusals[origin] = ClockSkewRejection(
-                counter: store.counter(of: origin), milliseconds: milliseconds)
+                counter: store.lastSeenCounter(of: origin), milliseconds: milliseconds)
         }
-        guard let more = refusals.record(refusal, of: peer, at: now.monotonic) else { return }
+        guard let more = refusals.suppressedCountIfLoggable(refusal, of: peer, at: now.monotonic) else {
+            return
+        }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
         effects.append(
             .log(.warning, "refused a message from replica \(peer): \(refusal.description)\(times)"))
@@ -17,8 +19,8 @@ extension StateReplica {
 
     /// Logs the server's notices, and under `conditional: warn` a warning for the first use of each conditional command.
     mutating func logServerWarnings() {
-        for text in server.takeNotices() { effects.append(.log(.warning, text)) }
-        for name in server.takeWarnings() {
+        for text in server.takeLogMessages() { effects.append(.log(.warning, text)) }
+        for name in server.takeConditionalWriteWarnings() {
             let text =
                 "\(name.uppercased()) is atomic on this replica only, and other replicas may"
                 + " get a different result"
@@ -27,8 +29,10 @@ extension StateReplica {
     }
 
     /// Logs that a peer rejects this replica's changes.
-    mutating func reportRejection(isPermanent: Bool, by peer: InstanceID, at now: Now) {
-        guard let more = refusals.record(.refusedBy, of: peer, at: now.monotonic) else { return }
+    mutating func reportRejectionByPeer(isPermanent: Bool, peer: InstanceID, at now: Now) {
+        guard let more = refusals.suppressedCountIfLoggable(.refusedBy, of: peer, at: now.monotonic) else {
+            return
+        }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
         let way =
             isPermanent
@@ -46,7 +50,7 @@ extension StateReplica {
     mutating func updateClockSkewReport() {
         guard !clockRefusals.isEmpty || !facts.clocksAhead.isEmpty else { return }
         clockRefusals = clockRefusals.filter { origin, refusal in
-            store.replicas.position(of: origin) != nil && store.counter(of: origin) == refusal.counter
+            store.replicas.position(of: origin) != nil && store.lastSeenCounter(of: origin) == refusal.counter
         }
         facts.clocksAhead = clockRefusals.map { ($0.key, $0.value.milliseconds) }.sorted { $0.0 < $1.0 }
     }
@@ -61,29 +65,33 @@ struct ClockSkewRejection: Sendable {
 
 /// Rate-limits log messages about rejections. A rejected message is resent every second, but is logged once a minute.
 package struct RejectionLogLimiter: Sendable {
-    private struct Name: Hashable {
+    private struct EntryKey: Hashable {
         let peer: InstanceID
         let kind: GossipRefusal.Kind
     }
 
-    private struct Note {
+    private struct SuppressionState {
         var time: MonotonicTime
         var more: UInt64 = 0
     }
 
-    private var notes: [Name: Note] = [:]
+    private var notes: [EntryKey: SuppressionState] = [:]
 
     package init() {}
 
     /// Records a rejection. Returns how many were suppressed since the last log message, or nil if this one is suppressed too.
-    package mutating func record(_ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime)
+    package mutating func suppressedCountIfLoggable(
+        _ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime
+    )
         -> UInt64?
     {
-        record(refusal.kind, of: peer, at: time)
+        suppressedCountIfLoggable(refusal.kind, of: peer, at: time)
     }
 
-    mutating func record(_ kind: GossipRefusal.Kind, of peer: InstanceID, at time: MonotonicTime) -> UInt64? {
-        let name = Name(peer: peer, kind: kind)
+    mutating func suppressedCountIfLoggable(
+        _ kind: GossipRefusal.Kind, of peer: InstanceID, at time: MonotonicTime
+    ) -> UInt64? {
+        let name = EntryKey(peer: peer, kind: kind)
         if let last = notes[name]?.time, time - last < Limits.refusalLogInterval {
             notes[name]?.more &+= 1
             return nil
@@ -91,7 +99,7 @@ package struct RejectionLogLimiter: Sendable {
         let more = notes[name]?.more ?? 0
         // Drop old notes, so that those of departed peers and origins don't pile up.
         notes = notes.filter { time - $0.value.time < Limits.refusalLogInterval * 2 }
-        notes[name] = Note(time: time)
+        notes[name] = SuppressionState(time: time)
         return more
     }
 }

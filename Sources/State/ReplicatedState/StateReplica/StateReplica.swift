@@ -7,7 +7,7 @@
 //                       ▲                            ▲     │
 //                       └──────── mutations ─────────┘     └── delta ──▶ StateGossip ◀──▶ replicas
 //
-//   The I/O shell passes in events and performs the effects, and calls `endTurn` after each turn of its loop. The clients'
+//   The I/O shell passes in events and performs the effects, and calls `endEventLoopTurn` after each turn of its loop. The clients'
 //   changes then become one delta, which goes to the log and to the other replicas. Replies are sent immediately or, under
 //   `fsync: always`, once the delta is on disk. Replies stay in order, so a waiting reply delays later ones.
 //
@@ -45,19 +45,19 @@ package struct StateReplica {
     package struct Settings: Sendable {
         /// This replica's permanent name, derived from its data directory and its workload identity.
         package var name: [UInt8]
-        package var group: StateGroup
+        package var group: StateGroupID
         package var fsync: StateLogConfiguration.FsyncPolicy
         package var server: StateConfiguration
         /// A random seed for the keyspace's hashes and random choices.
         package var seed: UInt64
         package var segmentBytes: Int
         /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
-        package var otherFiles: StateGroup?
+        package var otherFiles: StateGroupID?
         /// Whether a start derives its epoch from the clock (StateReplica+Epochs.swift), instead of incrementing the last one.
         package var takesEpochsFromClock = false
 
         package init(
-            name: [UInt8], group: StateGroup, fsync: StateLogConfiguration.FsyncPolicy,
+            name: [UInt8], group: StateGroupID, fsync: StateLogConfiguration.FsyncPolicy,
             server: StateConfiguration, seed: UInt64, segmentBytes: Int = Limits.stateSegmentBytes
         ) {
             self.name = name
@@ -106,20 +106,20 @@ package struct StateReplica {
     /// The size of the delta log at which a replica without peers next collects garbage.
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaStatistics()
-    let published = PublishedMessages()
+    let published = PublishedMessageQueue()
     /// The routing of published messages, or nil if every message goes to all replicas.
-    var routes: MessageRoutes?
-    var hooks: StateHooks
+    var routes: PublishedMessageRoutes?
+    var hooks: StateServerHooks
     /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
     var isSnapshotWanted = false
-    var mergeKeeping = TransferSaveStatus.kept
+    var mergeKeeping = TransferredStateSaveStatus.kept
     /// The snapshot being read while the log opens.
-    var snapshot: StateImport?
+    var snapshot: StateStreamDecoder?
     /// The job that encodes the snapshot being written.
     var export: SnapshotJob?
-    var background = ReplicaJobState()
+    var background = BackgroundJobState()
     /// Replies that are waiting for their changes to reach the disk, in order.
-    var held: [HeldAnswer] = []
+    var held: [HeldReply] = []
     /// The number of the last log record that this turn's replies depend on, and of the last durable record.
     var lastRecord: UInt64 = 0
     var durable: UInt64 = 0
@@ -127,7 +127,7 @@ package struct StateReplica {
     /// An empty array whose capacity is reused for the next turn's mutations.
     private var taken: [Mutation] = []
 
-    struct HeldAnswer {
+    struct HeldReply {
         let client: ClientID
         let bytes: [UInt8]
         let closes: Bool
@@ -159,7 +159,7 @@ package struct StateReplica {
         log = StateLog(
             configuration: StateLogConfiguration(
                 group: settings.group, segmentBytes: settings.segmentBytes, fsync: settings.fsync))
-        hooks = StateReplica.hooks(facts, published)
+        hooks = StateReplica.makeServerHooks(facts, published)
         server.setHooks(hooks)
     }
 
@@ -175,7 +175,7 @@ package struct StateReplica {
         var jobs: [StateLogEffect] = []
         log.open(effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
     /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
@@ -183,40 +183,40 @@ package struct StateReplica {
         background.closesNext = background.job != nil
         if background.closesNext { return }
         if isServing {
-            commit(at: now)
-            persistDepartures()
+            commitPendingMutations(at: now)
+            persistRemovedReplicas()
             announceShutdown(at: now)
         }
         phase = .closing
         var jobs: [StateLogEffect] = []
         log.close(at: now.monotonic, effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
-    package mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [Effect]) {
+    package mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.handle(outcome, at: now.monotonic, effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
     // MARK: Timers and event loop turns
 
     /// Runs due timers, and sends this turn's changes to the log and to the other replicas.
-    package mutating func endTurn(at now: Now, effects: inout [Effect]) {
+    package mutating func endEventLoopTurn(at now: Now, effects: inout [Effect]) {
         if background.closesNext, let job = background.job, job.isDone {
             reclaimStore(from: job, at: now)
             close(at: now, effects: &effects)
         }
         if isServing {
             continueBackgroundWork(at: now)
-            updateClientHolds()
-            server.advance(to: now)
-            if !commitOrStartJob(at: now), !hasBackgroundWork {
+            updateClientBackpressure()
+            server.runDueWork(at: now)
+            if !commitOrStartCommitJob(at: now), !hasBackgroundWork {
                 runGossipRoundIfDue(at: now)
                 collectGarbageWithoutPeers(at: now)
-                persistDepartures()
+                persistRemovedReplicas()
                 finishShutdownIfIdle(at: now)
             }
             forwardPublishedMessages()
@@ -226,14 +226,14 @@ package struct StateReplica {
         if let deadline = log.nextDeadline, deadline <= now.monotonic {
             log.handleDeadline(at: now.monotonic, effects: &jobs)
         }
-        if isServing { beginSnapshot() }
+        if isServing { beginSnapshotIfNeeded() }
         log.flush(at: now.monotonic, effects: &jobs)
         handleLogEffects(jobs, at: now)
         if isServing {
             refreshStatistics()
-            updateClientHolds()
+            updateClientBackpressure()
         }
-        drainEffects(&effects)
+        drainEffects(into: &effects)
     }
 
     /// Whether the disk backlog exceeds its limit, in which case clients and other replicas must wait.
@@ -246,7 +246,7 @@ package struct StateReplica {
             .earlier(server.nextDeadline, log.nextDeadline), hasBackgroundWork ? nil : gossip.nextDeadline)
     }
 
-    mutating func drainEffects(_ out: inout [Effect]) {
+    mutating func drainEffects(into out: inout [Effect]) {
         out += effects
         effects.removeAll(keepingCapacity: true)
     }
@@ -256,14 +256,14 @@ package struct StateReplica {
 
 extension StateReplica {
     /// Sends the clients' changes to the log and to the other replicas.
-    mutating func commit(at now: Now) {
+    mutating func commitPendingMutations(at now: Now) {
         var mutations: [Mutation] = []
         swap(&mutations, &taken)
         server.keyspace.swapMutations(&mutations)
         var deltas: [[UInt8]] = []
-        store.commitAll(mutations, at: now) { deltas.append($0) }
+        store.commitInBatches(mutations, at: now) { deltas.append($0) }
         for delta in deltas { persistDelta(delta) }
-        if !deltas.isEmpty { runGossip(.committed, at: now) }
+        if !deltas.isEmpty { passInputToGossip(.committed, at: now) }
         mutations.removeAll(keepingCapacity: mutations.capacity <= 1 << 11)
         swap(&mutations, &taken)
         applyStoreCorrections(at: now)
@@ -282,7 +282,7 @@ extension StateReplica {
     mutating func applyToKeyspace(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
         // Commit pending local changes first. These mutations may wake blocked clients, whose changes must be committed after them.
-        commit(at: now)
+        commitPendingMutations(at: now)
         server.apply(mutations, now: now)
     }
 
@@ -322,11 +322,11 @@ extension StateReplica {
     private mutating func holdReplies(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil
-        var added: [HeldAnswer] = []
+        var added: [HeldReply] = []
         let waiting = isFull ? Set(held.map(\.client)) : []
         server.takeOutput { client, bytes, closes in
             if isFull, !waiting.contains(client) { return visit(client, bytes, closes) }
-            added.append(HeldAnswer(client: client, bytes: Array(bytes), closes: closes, record: record))
+            added.append(HeldReply(client: client, bytes: Array(bytes), closes: closes, record: record))
         }
         held += added
     }

@@ -49,13 +49,13 @@ package enum DiskOperation: Hashable, Sendable {
     case syncDirectory
 }
 
-package enum DiskAnswer: Equatable, Sendable {
+package enum DiskOperationResult: Equatable, Sendable {
     case done
     case bytes([UInt8])
-    case files([DiskFile])
+    case files([DiskFileInfo])
 }
 
-package struct DiskFile: Hashable, Sendable {
+package struct DiskFileInfo: Hashable, Sendable {
     package var name: String
     package var size: Int
 
@@ -87,13 +87,13 @@ package struct DiskFailure: Error, Hashable, Sendable {
 }
 
 /// The result of one job.
-package struct DiskOutcome: Equatable, Sendable {
+package struct DiskJobOutcome: Equatable, Sendable {
     package var job: DiskJobID
     /// The answers of the operations that succeeded: all, or those before the one that failed.
-    package var answers: [DiskAnswer]
+    package var answers: [DiskOperationResult]
     package var failure: DiskFailure?
 
-    package init(job: DiskJobID, answers: [DiskAnswer], failure: DiskFailure? = nil) {
+    package init(job: DiskJobID, answers: [DiskOperationResult], failure: DiskFailure? = nil) {
         self.job = job
         self.answers = answers
         self.failure = failure

@@ -2,11 +2,11 @@ import Primitives
 
 /// Reads the frames of one file incrementally.
 ///
-/// To use it, perform `nextReadOperation`, pass the bytes to `add`, and call `next` until it needs more bytes. The reader buffers
+/// To use it, perform `nextReadOperation`, pass the bytes to `appendReadBytes`, and call `next` until it needs more bytes. The reader buffers
 /// one read and any incomplete frame before it.
 struct FrameReader {
-    enum Step: Equatable {
-        case frame(StateFrame)
+    enum FrameReadResult: Equatable {
+        case frame(StateFileFrame)
         case needsMore
         /// The bytes at `offset` aren't a valid frame.
         case invalid
@@ -42,7 +42,7 @@ struct FrameReader {
     /// Adds the result of a read.
     ///
     /// - Returns: the raw bytes of the frames consumed since the last call, and their offset in the file.
-    mutating func add(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
+    mutating func appendReadBytes(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
         let taken = Array(buffer[..<used])
         let start = offset - used
         if bytes.isEmpty { isAtEnd = true }
@@ -53,10 +53,10 @@ struct FrameReader {
     }
 
     /// Parses the next frame, which must have the number `sequence` unless that is nil.
-    mutating func next(sequence: UInt64?) -> Step {
+    mutating func nextFrame(expectedSequence sequence: UInt64?) -> FrameReadResult {
         if offset >= end { return .end }
         let parsed = buffer.withUnsafeBytes {
-            StateFrame.parse($0, at: used, seed: seed, sequence: sequence)
+            StateFileFrame.parse($0, at: used, seed: seed, sequence: sequence)
         }
         switch parsed {
         case .frame(let frame, let index):
@@ -74,11 +74,11 @@ struct FrameReader {
 }
 
 /// Searches for valid frames after an invalid one.
-struct TailScan {
-    enum Step: Equatable {
+struct LogTailScanner {
+    enum ScanResult: Equatable {
         case needsMore
         /// The log is corrupt: this later, valid frame proves that the missing record had been durable.
-        case corrupt(StateFrame, offset: Int)
+        case corrupt(StateFileFrame, offset: Int)
         /// The tail is an interrupted write and can be discarded. `deadEnd` is the offset after the last valid frame found in the tail.
         case torn(deadEnd: Int)
     }
@@ -93,7 +93,7 @@ struct TailScan {
     private var start: Int
     private var buffer: [UInt8] = []
     private var position = 0
-    private var needed = StateFrame.headBytes
+    private var needed = StateFileFrame.headBytes
     private var deadEnd: Int
     private var isAtEnd = false
 
@@ -113,7 +113,7 @@ struct TailScan {
         return .read(file: file, offset: from, count: max(0, min(count, end - from)))
     }
 
-    mutating func add(_ bytes: [UInt8]) {
+    mutating func appendReadBytes(_ bytes: [UInt8]) {
         if bytes.isEmpty { isAtEnd = true }
         buffer.removeFirst(position)
         start += position
@@ -121,15 +121,16 @@ struct TailScan {
         buffer += bytes
     }
 
-    mutating func next() -> Step {
-        while start + position + StateFrame.headBytes <= end {
-            guard let head = buffer.withUnsafeBytes({ StateFrame.Head($0, at: position) }) else {
+    mutating func scanBufferedBytes() -> ScanResult {
+        while start + position + StateFileFrame.headBytes <= end {
+            guard let head = buffer.withUnsafeBytes({ StateFileFrame.DecodedFrameHeader($0, at: position) })
+            else {
                 if isAtEnd { break }
-                needed = StateFrame.headBytes
+                needed = StateFileFrame.headBytes
                 return .needsMore
             }
-            guard isCandidate(head) else {
-                position += StateFrame.alignment
+            guard couldStartLaterRecord(head) else {
+                position += StateFileFrame.alignment
                 continue
             }
             if position + head.frameBytes > buffer.count, !isAtEnd {
@@ -145,18 +146,18 @@ struct TailScan {
 
     /// Returns whether `head` could start the missing record or a later one. This cheap test skips most old data in a recycled
     /// segment without computing a checksum.
-    private func isCandidate(_ head: StateFrame.Head) -> Bool {
+    private func couldStartLaterRecord(_ head: StateFileFrame.DecodedFrameHeader) -> Bool {
         head.isPlausible && head.sequence >= missing
-            && head.sequence - missing <= UInt64(end / StateFrame.headBytes)
+            && head.sequence - missing <= UInt64(end / StateFileFrame.headBytes)
             && start + position + head.frameBytes <= end
     }
 
-    private mutating func checkCandidateFrame(_ head: StateFrame.Head) -> Step? {
+    private mutating func checkCandidateFrame(_ head: StateFileFrame.DecodedFrameHeader) -> ScanResult? {
         let parsed = buffer.withUnsafeBytes {
-            StateFrame.parse($0, at: position, seed: seed, sequence: nil)
+            StateFileFrame.parse($0, at: position, seed: seed, sequence: nil)
         }
         guard case .frame(let frame, let index) = parsed else {
-            position += StateFrame.alignment
+            position += StateFileFrame.alignment
             return nil
         }
         if let durable = head.lastDurableSequence, durable >= missing {

@@ -4,7 +4,7 @@ import Primitives
 struct LogWriter {
     private let configuration: StateLogConfiguration
     /// The log's segments, oldest first. The last one is open for writing, unless `end` is nil.
-    private(set) var segments: [StateSegment]
+    private(set) var segments: [StateLogSegment]
     /// The offset of the next frame in the open segment, or nil if no segment is open.
     private(set) var end: Int?
     /// The sequence numbers of the last appended record and of the last durable record.
@@ -36,11 +36,11 @@ struct LogWriter {
         /// The last record that becomes durable through this job's sync of the previous segment.
         var closed: UInt64 = 0
         var frameBytes = 0
-        var segment: StateSegment?
+        var segment: StateLogSegment?
         var end: Int?
     }
 
-    init(configuration: StateLogConfiguration, recovered: StateRecovery.Recovered) {
+    init(configuration: StateLogConfiguration, recovered: StateLogRecovery.RecoveredLog) {
         self.configuration = configuration
         segments = recovered.segments
         end = recovered.end
@@ -63,7 +63,7 @@ struct LogWriter {
 
     mutating func append(_ payload: [UInt8], type: UInt8, checksum: UInt32?) -> UInt64 {
         pending.append((type, payload, checksum))
-        unwrittenBytes += StateFrame.encodedBytes(payload: payload.count)
+        unwrittenBytes += StateFileFrame.encodedSize(payloadSize: payload.count)
         last += 1
         return last
     }
@@ -81,12 +81,12 @@ struct LogWriter {
     mutating func nextJob(at now: MonotonicTime) -> [DiskOperation]? {
         guard flight == nil else { return nil }
         var flight = InFlightJob(through: given)
-        let needed = pending.first.map { StateFrame.encodedBytes(payload: $0.payload.count) } ?? 0
-        if needsSegment(for: needed) {
+        let needed = pending.first.map { StateFileFrame.encodedSize(payloadSize: $0.payload.count) } ?? 0
+        if needsNewSegment(forBytes: needed) {
             guard isSpareReady else { return nil }
             beginSegment(for: needed, &flight)
         }
-        writeFrames(&flight)
+        addPendingFrameWrites(to: &flight)
         if given > durable || !flight.operations.isEmpty, syncIsDue(at: now),
             let file = currentSegmentFile(flight)
         {
@@ -99,7 +99,7 @@ struct LogWriter {
         return flight.operations
     }
 
-    private func needsSegment(for bytes: Int) -> Bool {
+    private func needsNewSegment(forBytes bytes: Int) -> Bool {
         guard let end, let segment = segments.last else { return true }
         return bytes > segment.size - end
     }
@@ -123,19 +123,19 @@ struct LogWriter {
             flight.operations.append(.sync(file: old.file))
             flight.closed = given
         }
-        let sector = StateSegment.sectorBytes
+        let sector = StateLogSegment.sectorBytes
         let needed = (sector + bytes + sector - 1) / sector * sector
         let size = max(configuration.segmentBytes, needed)
-        let spare = StateFile.spare.name
+        let spare = StateFileName.spare.name
         if size > configuration.segmentBytes {
             flight.operations.append(.preallocate(file: spare, size: size))
         }
         highestNumber += 1
-        let header = StateHeader(
+        let header = StateFileHeader(
             kind: .segment, size: UInt64(size), group: configuration.group, number: highestNumber,
             sequence: given + 1)
-        let segment = StateSegment(header: header)
-        let rest = [UInt8](repeating: 0, count: sector - StateHeader.bytes)
+        let segment = StateLogSegment(header: header)
+        let rest = [UInt8](repeating: 0, count: sector - StateFileHeader.bytes)
         flight.operations += [
             .write(file: spare, offset: 0, header.encoded() + rest), .sync(file: spare),
             .rename(from: spare, to: segment.file), .syncDirectory,
@@ -146,19 +146,19 @@ struct LogWriter {
     }
 
     /// Adds a write of as many pending frames as fit in the segment and in one batch.
-    private mutating func writeFrames(_ flight: inout InFlightJob) {
+    private mutating func addPendingFrameWrites(to flight: inout InFlightJob) {
         guard let segment = flight.segment ?? segments.last, let start = flight.end ?? end else { return }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(
             max(0, min(unwrittenBytes, segment.size - start, Limits.stateBatchBytesMaximum)))
         var count = 0
         for record in pending {
-            let needed = StateFrame.encodedBytes(payload: record.payload.count)
+            let needed = StateFileFrame.encodedSize(payloadSize: record.payload.count)
             guard start + bytes.count + needed <= segment.size else { break }
             guard count == 0 || bytes.count + needed <= Limits.stateBatchBytesMaximum else { break }
             given += 1
             count += 1
-            let frame = StateFrame(
+            let frame = StateFileFrame(
                 sequence: given, lag: UInt32(clamping: given - durable), type: record.type,
                 payload: record.payload)
             if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
@@ -190,7 +190,7 @@ struct LogWriter {
     /// Handles the outcome of the job in progress.
     ///
     /// - Returns: nil on success. After a `noSpace` failure the job is retried later; any other failure is fatal.
-    mutating func finish(_ outcome: DiskOutcome, at now: MonotonicTime) -> DiskFailure? {
+    mutating func handleJobOutcome(_ outcome: DiskJobOutcome, at now: MonotonicTime) -> DiskFailure? {
         guard var flight else { return nil }
         if let failure = outcome.failure {
             let failed = flight.operations.dropFirst(outcome.answers.count).first
@@ -240,14 +240,16 @@ struct LogWriter {
     ///
     /// - Parameter recycles: whether one of them may become the spare segment.
     /// - Returns: the operations that remove the files, and whether one becomes the spare.
-    mutating func compact(through sequence: UInt64, recycles: Bool) -> ([DiskOperation], Bool) {
+    mutating func dropSegments(through sequence: UInt64, recyclingOne recycles: Bool) -> (
+        [DiskOperation], Bool
+    ) {
         var operations: [DiskOperation] = []
         var isRecycled = !recycles
         while segments.count > 1, segments[1].first <= sequence &+ 1 {
             let segment = segments.removeFirst()
             if !isRecycled, segment.size == configuration.segmentBytes {
                 isRecycled = true
-                operations.append(.rename(from: segment.file, to: StateFile.spare.name))
+                operations.append(.rename(from: segment.file, to: StateFileName.spare.name))
             } else {
                 operations.append(.remove(file: segment.file))
             }

@@ -23,9 +23,9 @@ struct SnapshotWriter {
     private(set) var barrier: UInt64?
     private var isLast = false
 
-    init(group: StateGroup, through: UInt64) {
+    init(group: StateGroupID, through: UInt64) {
         self.through = through
-        let header = StateHeader(kind: .snapshot, group: group, sequence: through)
+        let header = StateFileHeader(kind: .snapshot, group: group, sequence: through)
         seed = header.seed
         unwritten = header.encoded()
     }
@@ -35,23 +35,23 @@ struct SnapshotWriter {
     }
 
     mutating func append(_ chunk: [UInt8]) {
-        StateFrame(sequence: chunks, type: StateFrame.chunkType, payload: chunk)
+        StateFileFrame(sequence: chunks, type: StateFileFrame.chunkType, payload: chunk)
             .append(to: &unwritten, seed: seed)
         chunks += 1
     }
 
-    mutating func end(after last: UInt64) { barrier = last }
+    mutating func endChunks(lastRecord last: UInt64) { barrier = last }
 
     /// Returns the operations of the next disk job, or nil if none can start.
     ///
     /// - Parameter durable: the log's last durable record, or nil if the log has no open segment.
-    mutating func nextJob(durable: UInt64?) -> [DiskOperation]? {
+    mutating func nextJob(lastDurableRecord durable: UInt64?) -> [DiskOperation]? {
         guard flight.isEmpty else { return nil }
-        let file = StateFile.unfinishedSnapshot.name
+        let file = StateFileName.unfinishedSnapshot.name
         if unwritten.isEmpty {
             guard let barrier, let durable, durable >= barrier else { return nil }
             isLast = true
-            StateFrame(sequence: chunks, type: StateFrame.endType, payload: [])
+            StateFileFrame(sequence: chunks, type: StateFileFrame.endType, payload: [])
                 .append(to: &unwritten, seed: seed)
         }
         if offset == 0 { flight.append(.remove(file: file)) }
@@ -65,12 +65,12 @@ struct SnapshotWriter {
             unsyncedBytes = 0
         }
         if isLast {
-            flight += [.rename(from: file, to: StateFile.snapshot(through).name), .syncDirectory]
+            flight += [.rename(from: file, to: StateFileName.snapshot(through).name), .syncDirectory]
         }
         return flight
     }
 
-    mutating func finish(_ outcome: DiskOutcome) -> Outcome {
+    mutating func handleJobOutcome(_ outcome: DiskJobOutcome) -> Outcome {
         defer {
             flight = []
             flightBytes = 0

@@ -16,23 +16,23 @@ package struct StateExportWriter: Sendable {
     private var frames: UInt64 = 0
     private var unread: [UInt8]
 
-    package init(group: StateGroup) {
-        let header = StateHeader(kind: .export, group: group, sequence: 0)
+    package init(group: StateGroupID) {
+        let header = StateFileHeader(kind: .export, group: group, sequence: 0)
         seed = header.seed
         unread = header.encoded()
     }
 
     /// Appends a snapshot chunk. All chunks must precede the records.
     package mutating func append(chunk: [UInt8]) {
-        append(StateFrame(sequence: frames, type: StateFrame.chunkType, payload: chunk))
+        append(StateFileFrame(sequence: frames, type: StateFileFrame.chunkType, payload: chunk))
     }
 
     package mutating func append(record payload: [UInt8], type: UInt8, sequence: UInt64) {
-        append(StateFrame(sequence: sequence, type: type, payload: payload))
+        append(StateFileFrame(sequence: sequence, type: type, payload: payload))
     }
 
-    package mutating func end() {
-        append(StateFrame(sequence: frames, type: StateFrame.endType, payload: []))
+    package mutating func appendEndFrame() {
+        append(StateFileFrame(sequence: frames, type: StateFileFrame.endType, payload: []))
     }
 
     /// Removes and returns the bytes produced since the last call.
@@ -41,7 +41,7 @@ package struct StateExportWriter: Sendable {
         return unread
     }
 
-    private mutating func append(_ frame: StateFrame) {
+    private mutating func append(_ frame: StateFileFrame) {
         frame.append(to: &unread, seed: seed)
         frames += 1
     }
@@ -49,7 +49,7 @@ package struct StateExportWriter: Sendable {
 
 package struct StateExportReader: Sendable {
     package enum Item: Equatable, Sendable {
-        case group(StateGroup)
+        case group(StateGroupID)
         case chunk([UInt8])
         case record(type: UInt8, payload: [UInt8])
         /// The end of the export was reached.
@@ -74,7 +74,7 @@ package struct StateExportReader: Sendable {
 
     package init() {}
 
-    package mutating func add(_ bytes: [UInt8]) {
+    package mutating func appendInput(_ bytes: [UInt8]) {
         buffer.removeFirst(used)
         used = 0
         buffer += bytes
@@ -90,13 +90,13 @@ package struct StateExportReader: Sendable {
             return nil
         }
         let parsed = buffer.withUnsafeBytes {
-            StateFrame.parse($0, at: used, seed: seed, sequence: nil)
+            StateFileFrame.parse($0, at: used, seed: seed, sequence: nil)
         }
         switch parsed {
         case .incomplete: return nil
         case .invalid: throw MalformedExport(offset: offset, reason: "a checksum doesn't match")
         case .frame(let frame, let index):
-            let item = try item(frame)
+            let item = try decodeItem(from: frame)
             offset += index - used
             used = index
             frames += 1
@@ -105,30 +105,30 @@ package struct StateExportReader: Sendable {
     }
 
     /// Checks that the export was complete. Call this at the end of the input.
-    package func finish() throws(MalformedExport) {
+    package func verifyComplete() throws(MalformedExport) {
         guard isEnded else { throw MalformedExport(offset: offset, reason: "unexpected end of file") }
         if used < buffer.count { throw MalformedExport(offset: offset, reason: "unexpected trailing data") }
     }
 
     private mutating func readHeader() throws(MalformedExport) -> Item? {
-        guard buffer.count >= StateHeader.bytes else { return nil }
-        guard let header = StateHeader(buffer), header.kind == .export else {
+        guard buffer.count >= StateFileHeader.bytes else { return nil }
+        guard let header = StateFileHeader(buffer), header.kind == .export else {
             throw MalformedExport(offset: 0, reason: "no version 1 export header")
         }
         seed = header.seed
-        used = StateHeader.bytes
-        offset = StateHeader.bytes
+        used = StateFileHeader.bytes
+        offset = StateFileHeader.bytes
         return .group(header.group)
     }
 
-    private mutating func item(_ frame: StateFrame) throws(MalformedExport) -> Item {
+    private mutating func decodeItem(from frame: StateFileFrame) throws(MalformedExport) -> Item {
         let isNext: Bool
         switch frame.type {
-        case StateFrame.chunkType:
+        case StateFileFrame.chunkType:
             isNext =
                 frame.sequence == frames && sequence == nil
                 && frame.payload.count <= Limits.stateChunkBytesMaximum
-        case StateFrame.endType:
+        case StateFileFrame.endType:
             isNext = frame.sequence == frames && frame.payload.isEmpty
         default:
             isNext = sequence == nil || frame.sequence == sequence.map { $0 &+ 1 }
@@ -138,8 +138,8 @@ package struct StateExportReader: Sendable {
             throw MalformedExport(offset: offset, reason: "frame \(frames) is out of sequence")
         }
         switch frame.type {
-        case StateFrame.chunkType: return .chunk(frame.payload)
-        case StateFrame.endType:
+        case StateFileFrame.chunkType: return .chunk(frame.payload)
+        case StateFileFrame.endType:
             isEnded = true
             return .end
         default: return .record(type: frame.type, payload: frame.payload)

@@ -29,13 +29,13 @@ package struct StateLog {
 
     enum Phase {
         case new
-        case opening(StateRecovery)
+        case opening(StateLogRecovery)
         case open
         case closing
         case ended
     }
 
-    private enum JobPurpose {
+    private enum DiskJobPurpose {
         case recover, commit, spare, snapshot, discardSnapshot, close
         case compact(recycles: Bool)
     }
@@ -43,7 +43,7 @@ package struct StateLog {
     private var phase = Phase.new
     private var lastJob: UInt64 = 0
     /// The submitted disk jobs, oldest first. The disk completes them in this order.
-    private var outstanding: [(id: DiskJobID, purpose: JobPurpose)] = []
+    private var outstanding: [(id: DiskJobID, purpose: DiskJobPurpose)] = []
     private var writer: LogWriter
     private var snapshot: SnapshotWriter?
     private var snapshotSequence: UInt64 = 0
@@ -59,17 +59,17 @@ package struct StateLog {
 
     package init(configuration: StateLogConfiguration) {
         self.configuration = configuration
-        writer = LogWriter(configuration: configuration, recovered: StateRecovery.Recovered())
+        writer = LogWriter(configuration: configuration, recovered: StateLogRecovery.RecoveredLog())
     }
 
     // MARK: Inputs
 
     package mutating func open(effects: inout [StateLogEffect]) {
         guard case .new = phase else { return }
-        var recovery = StateRecovery(configuration: configuration)
-        let operations = recovery.begin()
+        var recovery = StateLogRecovery(configuration: configuration)
+        let operations = recovery.initialDiskOperations()
         phase = .opening(recovery)
-        perform(operations, .recover, &effects)
+        submitDiskJob(operations, .recover, &effects)
     }
 
     /// Queues a record for the next `flush`.
@@ -84,18 +84,21 @@ package struct StateLog {
         _ payload: [UInt8], type: UInt8, isReserved: Bool = false, checksum: UInt32? = nil
     ) throws(StateLogError) -> UInt64 {
         precondition(1...127 ~= type)
-        if let refusal = rejectionReason(of: payload.count, isReserved: isReserved) { throw refusal }
+        if let refusal = rejectionReason(forPayloadSize: payload.count, isReserved: isReserved) {
+            throw refusal
+        }
         return writer.append(payload, type: type, checksum: checksum)
     }
 
     /// Returns why a record of this size would be rejected, or nil if it would be accepted. A command can thus fail before it
     /// changes anything.
-    package func rejectionReason(of payloadBytes: Int, isReserved: Bool = false) -> StateLogError? {
+    package func rejectionReason(forPayloadSize payloadBytes: Int, isReserved: Bool = false) -> StateLogError?
+    {
         guard case .open = phase else { return .notOpen }
         guard payloadBytes <= Limits.statePayloadBytesMaximum else { return .tooLarge(bytes: payloadBytes) }
         if isReserved { return nil }
         if isFull { return .full }
-        let bytes = StateFrame.encodedBytes(payload: payloadBytes)
+        let bytes = StateFileFrame.encodedSize(payloadSize: payloadBytes)
         // If no other record is waiting, the backlog limit doesn't apply.
         let waiting = writer.unwrittenBytes == 0 ? 0 : writer.unwrittenBytes + bytes
         return waiting > Limits.stateUnwrittenBytesMaximum ? .backlog(bytes: writer.unwrittenBytes) : nil
@@ -124,19 +127,19 @@ package struct StateLog {
     package mutating func requestSync() { writer.isSyncWanted = writer.durable < writer.last }
 
     package mutating func handle(
-        _ outcome: DiskOutcome, at now: MonotonicTime, effects: inout [StateLogEffect]
+        _ outcome: DiskJobOutcome, at now: MonotonicTime, effects: inout [StateLogEffect]
     ) {
         // Outcomes must arrive in order, because a disk that reorders jobs could lose durable data.
         precondition(outstanding.first?.id == outcome.job, "outcomes come in the order of the jobs")
         let first = outstanding.removeFirst()
         if case .ended = phase { return }
         switch first.purpose {
-        case .recover: recover(outcome, &effects)
-        case .commit: finishCommit(outcome, at: now, &effects)
-        case .spare: finishSpare(outcome, at: now, &effects)
-        case .snapshot: finishSnapshot(outcome, at: now, &effects)
+        case .recover: continueRecovery(outcome, &effects)
+        case .commit: handleCommitOutcome(outcome, at: now, &effects)
+        case .spare: handleSpareSegmentOutcome(outcome, at: now, &effects)
+        case .snapshot: handleSnapshotOutcome(outcome, at: now, &effects)
         case .discardSnapshot: break
-        case .compact(let recycles): finishCompaction(outcome, recycles: recycles, at: now, &effects)
+        case .compact(let recycles): handleCompactionOutcome(outcome, recycles: recycles, at: now, &effects)
         case .close:
             phase = .ended
             effects.append(.closed)
@@ -152,7 +155,7 @@ package struct StateLog {
     package mutating func handleDeadline(at now: MonotonicTime, effects: inout [StateLogEffect]) {
         if let retryAt, retryAt <= now {
             self.retryAt = nil
-            if let operations = writer.operationsToRetry() { perform(operations, .commit, &effects) }
+            if let operations = writer.operationsToRetry() { submitDiskJob(operations, .commit, &effects) }
         }
         if let snapshotRetryAt, snapshotRetryAt <= now { self.snapshotRetryAt = nil }
         submitPendingJobs(at: now, &effects)
@@ -202,7 +205,7 @@ package struct StateLog {
     }
 
     package mutating func endSnapshot() {
-        snapshot?.end(after: writer.last)
+        snapshot?.endChunks(lastRecord: writer.last)
         writer.isSyncWanted = true
     }
 
@@ -218,8 +221,8 @@ package struct StateLog {
 // MARK: - Disk jobs
 
 extension StateLog {
-    private mutating func perform(
-        _ operations: [DiskOperation], _ purpose: JobPurpose, _ effects: inout [StateLogEffect]
+    private mutating func submitDiskJob(
+        _ operations: [DiskOperation], _ purpose: DiskJobPurpose, _ effects: inout [StateLogEffect]
     ) {
         lastJob += 1
         let id = DiskJobID(number: lastJob)
@@ -234,16 +237,16 @@ extension StateLog {
         case .open: break
         case .closing: writer.isSyncWanted = writer.durable < writer.last
         }
-        if let operations = writer.nextJob(at: now) { perform(operations, .commit, &effects) }
+        if let operations = writer.nextJob(at: now) { submitDiskJob(operations, .commit, &effects) }
         if !writer.isSpareReady, !isSpareAsked, retryAt == nil, !isMarkerWritten {
             isSpareAsked = true
-            let file = StateFile.spare.name
-            perform([.preallocate(file: file, size: configuration.segmentBytes)], .spare, &effects)
+            let file = StateFileName.spare.name
+            submitDiskJob([.preallocate(file: file, size: configuration.segmentBytes)], .spare, &effects)
         }
         if case .closing = phase { return writeCleanShutdownMarker(&effects) }
         let durable = writer.end == nil ? nil : writer.durable
-        if let operations = snapshot?.nextJob(durable: durable) {
-            perform(operations, .snapshot, &effects)
+        if let operations = snapshot?.nextJob(lastDurableRecord: durable) {
+            submitDiskJob(operations, .snapshot, &effects)
         }
         if snapshot == nil, !isSnapshotAsked, snapshotRetryAt == nil,
             writer.bytesSinceSnapshot >= max(configuration.segmentBytes, snapshotBytes)
@@ -253,12 +256,12 @@ extension StateLog {
         }
     }
 
-    private mutating func recover(_ outcome: DiskOutcome, _ effects: inout [StateLogEffect]) {
+    private mutating func continueRecovery(_ outcome: DiskJobOutcome, _ effects: inout [StateLogEffect]) {
         guard case .opening(var recovery) = phase else { return }
         switch recovery.advance(outcome, &effects) {
         case .perform(let operations):
             phase = .opening(recovery)
-            perform(operations, .recover, &effects)
+            submitDiskJob(operations, .recover, &effects)
         case .refused(let refusal):
             phase = .ended
             effects.append(.refused(refusal))
@@ -271,21 +274,21 @@ extension StateLog {
                 $0 + $1.size
             }
             effects.append(.opened(opening))
-            compact(older: recovered.olderSnapshots, &effects)
+            removeObsoleteFiles(olderSnapshots: recovered.olderSnapshots, &effects)
         }
     }
 
-    private mutating func crash(_ failure: DiskFailure, _ effects: inout [StateLogEffect]) {
+    private mutating func reportFatalDiskFailure(_ failure: DiskFailure, _ effects: inout [StateLogEffect]) {
         phase = .ended
         effects.append(.crash("\(failure.detail); this disk can't be trusted any more"))
     }
 
-    private mutating func finishCommit(
-        _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
+    private mutating func handleCommitOutcome(
+        _ outcome: DiskJobOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
         let durable = writer.durable
-        if let failure = writer.finish(outcome, at: now) {
-            guard failure.kind == .noSpace else { return crash(failure, &effects) }
+        if let failure = writer.handleJobOutcome(outcome, at: now) {
+            guard failure.kind == .noSpace else { return reportFatalDiskFailure(failure, &effects) }
             return handleDiskFull(at: now, &effects)
         }
         if writer.durable > durable { effects.append(.durable(through: writer.durable)) }
@@ -294,12 +297,12 @@ extension StateLog {
 
     // MARK: Disk space
 
-    private mutating func finishSpare(
-        _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
+    private mutating func handleSpareSegmentOutcome(
+        _ outcome: DiskJobOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
         isSpareAsked = false
         if let failure = outcome.failure {
-            guard failure.kind == .noSpace else { return crash(failure, &effects) }
+            guard failure.kind == .noSpace else { return reportFatalDiskFailure(failure, &effects) }
             return handleDiskFull(at: now, &effects)
         }
         writer.isSpareReady = true
@@ -321,11 +324,11 @@ extension StateLog {
 
     // MARK: Snapshots and compaction
 
-    private mutating func finishSnapshot(
-        _ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
+    private mutating func handleSnapshotOutcome(
+        _ outcome: DiskJobOutcome, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
         // If the log was closed meanwhile, ignore the outcome. The next start removes an unfinished snapshot file.
-        guard let result = snapshot?.finish(outcome) else { return }
+        guard let result = snapshot?.handleJobOutcome(outcome) else { return }
         switch result {
         case .goesOn:
             if wasRoomRefused, snapshot?.hasRoom == true {
@@ -340,32 +343,35 @@ extension StateLog {
             snapshotBytes = bytes
             writer.bytesSinceSnapshot -= bytesAtSnapshot
             effects.append(.snapshotDone(through: through))
-            compact(older: hadOlder ? [older] : [], &effects)
+            removeObsoleteFiles(olderSnapshots: hadOlder ? [older] : [], &effects)
         case .failed(let failure):
             snapshot = nil
             snapshotRetryAt = now + Limits.stateSpaceRetry * 10
             effects.append(.snapshotFailed(failure.detail))
-            perform([.remove(file: StateFile.unfinishedSnapshot.name)], .discardSnapshot, &effects)
-        case .crash(let failure): crash(failure, &effects)
+            submitDiskJob([.remove(file: StateFileName.unfinishedSnapshot.name)], .discardSnapshot, &effects)
+        case .crash(let failure): reportFatalDiskFailure(failure, &effects)
         }
     }
 
-    private mutating func compact(older: [UInt64], _ effects: inout [StateLogEffect]) {
+    private mutating func removeObsoleteFiles(
+        olderSnapshots older: [UInt64], _ effects: inout [StateLogEffect]
+    ) {
         let isSpareMissing = !writer.isSpareReady && !isSpareAsked
-        let (segments, recycles) = writer.compact(through: snapshotSequence, recycles: isSpareMissing)
-        let operations = older.map { .remove(file: StateFile.snapshot($0).name) } + segments
+        let (segments, recycles) = writer.dropSegments(
+            through: snapshotSequence, recyclingOne: isSpareMissing)
+        let operations = older.map { .remove(file: StateFileName.snapshot($0).name) } + segments
         guard !operations.isEmpty else { return }
         if recycles { isSpareAsked = true }
-        perform(operations + [.syncDirectory], .compact(recycles: recycles), &effects)
+        submitDiskJob(operations + [.syncDirectory], .compact(recycles: recycles), &effects)
     }
 
-    private mutating func finishCompaction(
-        _ outcome: DiskOutcome, recycles: Bool, at now: MonotonicTime, _ effects: inout [StateLogEffect]
+    private mutating func handleCompactionOutcome(
+        _ outcome: DiskJobOutcome, recycles: Bool, at now: MonotonicTime, _ effects: inout [StateLogEffect]
     ) {
         if recycles { isSpareAsked = false }
         if let failure = outcome.failure {
             // A lack of space isn't fatal, because leftover files are ignored at the next start.
-            if failure.kind != .noSpace { crash(failure, &effects) }
+            if failure.kind != .noSpace { reportFatalDiskFailure(failure, &effects) }
             return
         }
         if recycles {
@@ -383,14 +389,14 @@ extension StateLog {
             let end = writer.end
         else { return }
         isMarkerWritten = true
-        let header = StateHeader(
+        let header = StateFileHeader(
             kind: .clean, size: UInt64(end), group: configuration.group, number: segment.number,
             sequence: writer.last)
-        let file = StateFile.unfinishedClean.name
-        perform(
+        let file = StateFileName.unfinishedClean.name
+        submitDiskJob(
             [
                 .write(file: file, offset: 0, header.encoded()), .sync(file: file),
-                .rename(from: file, to: StateFile.clean.name), .syncDirectory,
+                .rename(from: file, to: StateFileName.clean.name), .syncDirectory,
             ], .close, &effects)
     }
 }

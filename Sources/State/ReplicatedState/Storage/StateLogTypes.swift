@@ -21,7 +21,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
         case keepPrefix
     }
 
-    package var group: StateGroup
+    package var group: StateGroupID
     package var segmentBytes: Int
     package var fsync: FsyncPolicy
     package var repair: RepairPolicy
@@ -29,13 +29,13 @@ package struct StateLogConfiguration: Hashable, Sendable {
     /// Creates a configuration. `segmentBytes` is clamped to the range from `Limits.stateSegmentBytesMinimum` to
     /// `Limits.stateSegmentBytesMaximum`, and rounded down to whole sectors.
     package init(
-        group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
+        group: StateGroupID, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
         repair: RepairPolicy = .refuse
     ) {
         self.group = group
         let bytes = min(
             max(segmentBytes, Limits.stateSegmentBytesMinimum), Limits.stateSegmentBytesMaximum)
-        self.segmentBytes = bytes / StateSegment.sectorBytes * StateSegment.sectorBytes
+        self.segmentBytes = bytes / StateLogSegment.sectorBytes * StateLogSegment.sectorBytes
         self.fsync = fsync
         self.repair = repair
     }
@@ -88,9 +88,9 @@ package struct StateLogOpenResult: Hashable, Sendable {
     /// The number of bytes dropped from a write that a crash interrupted.
     package var tornBytes: Int
     /// The damage that was discarded under `RepairPolicy.keepPrefix`.
-    package var damage: StateDamage?
+    package var damage: StateFileDamage?
 
-    package init(isNew: Bool, isClean: Bool, last: UInt64, tornBytes: Int, damage: StateDamage? = nil) {
+    package init(isNew: Bool, isClean: Bool, last: UInt64, tornBytes: Int, damage: StateFileDamage? = nil) {
         self.isNew = isNew
         self.isClean = isClean
         self.last = last
@@ -100,7 +100,7 @@ package struct StateLogOpenResult: Hashable, Sendable {
 }
 
 /// The location at which previously durable records can no longer be read.
-package struct StateDamage: Error, Hashable, Sendable, CustomStringConvertible {
+package struct StateFileDamage: Error, Hashable, Sendable, CustomStringConvertible {
     package var file: String
     package var offset: Int
     /// The sequence number of the first lost record, or 0 if unknown.
@@ -121,8 +121,8 @@ package struct StateDamage: Error, Hashable, Sendable, CustomStringConvertible {
 
 /// The reason why a log can't be opened or doesn't accept a record.
 package enum StateLogError: Error, Hashable, Sendable, CustomStringConvertible {
-    case damaged(StateDamage)
-    case foreignGroup(file: String, StateGroup)
+    case damaged(StateFileDamage)
+    case foreignGroup(file: String, StateGroupID)
     case disk(DiskFailure)
     case notOpen
     case full
@@ -157,9 +157,9 @@ package enum StateLogError: Error, Hashable, Sendable, CustomStringConvertible {
 
 extension StateLogError {
     /// Returns `description` or, if the files belong to the workload's other consistency mode, instructions for converting them.
-    func description(in kind: StateContents.Kind, other: StateGroup?) -> String {
+    func description(in kind: StateLogContents.ConsistencyMode, other: StateGroupID?) -> String {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
-        let found: StateContents.Kind = kind == .strong ? .eventual : .strong
+        let found: StateLogContents.ConsistencyMode = kind == .strong ? .eventual : .strong
         return
             "the state directory has `consistency: \(found.rawValue)`, but the config specifies"
             + " \(kind.rawValue): to convert it, run `mesh state export WORKLOAD FILE`, move the"
@@ -186,7 +186,7 @@ package struct StateLogStatus: Hashable, Sendable {
 }
 
 /// A segment of the log, as its header describes it.
-struct StateSegment: Hashable {
+struct StateLogSegment: Hashable {
     static let sectorBytes = 512
 
     var number: UInt64
@@ -195,18 +195,18 @@ struct StateSegment: Hashable {
     var size: Int
     var seed: UInt32
 
-    init(header: StateHeader) {
+    init(header: StateFileHeader) {
         number = header.number
         first = header.sequence
         size = Int(clamping: header.size)
         seed = header.seed
     }
 
-    var file: String { StateFile.segment(number).name }
+    var file: String { StateFileName.segment(number).name }
 }
 
 /// A file in a state's directory, identified by its name.
-enum StateFile: Hashable {
+enum StateFileName: Hashable {
     case segment(UInt64)
     case snapshot(UInt64)
     /// The marker of a clean shutdown, which records where the log ended.
@@ -222,13 +222,13 @@ enum StateFile: Hashable {
 
     var name: String {
         switch self {
-        case .segment(let number): StateFile.segmentPrefix + StateFile.hexDigits(number)
-        case .snapshot(let sequence): StateFile.snapshotPrefix + StateFile.hexDigits(sequence)
+        case .segment(let number): StateFileName.segmentPrefix + StateFileName.hexDigits(number)
+        case .snapshot(let sequence): StateFileName.snapshotPrefix + StateFileName.hexDigits(sequence)
         case .clean: "clean"
         case .spare: "spare"
         case .unfinishedSnapshot: "snapshot.tmp"
         case .unfinishedClean: "clean.tmp"
-        case .damaged(let name): StateFile.damagedPrefix + name
+        case .damaged(let name): StateFileName.damagedPrefix + name
         }
     }
 
@@ -240,12 +240,14 @@ enum StateFile: Hashable {
         case "snapshot.tmp": self = .unfinishedSnapshot
         case "clean.tmp": self = .unfinishedClean
         default:
-            if let number = StateFile.parseNumber(name, behind: StateFile.segmentPrefix) {
+            if let number = StateFileName.parseNumber(name, afterPrefix: StateFileName.segmentPrefix) {
                 self = .segment(number)
-            } else if let sequence = StateFile.parseNumber(name, behind: StateFile.snapshotPrefix) {
+            } else if let sequence = StateFileName.parseNumber(
+                name, afterPrefix: StateFileName.snapshotPrefix)
+            {
                 self = .snapshot(sequence)
-            } else if name.hasPrefix(StateFile.damagedPrefix) {
-                self = .damaged(String(name.dropFirst(StateFile.damagedPrefix.count)))
+            } else if name.hasPrefix(StateFileName.damagedPrefix) {
+                self = .damaged(String(name.dropFirst(StateFileName.damagedPrefix.count)))
             } else {
                 return nil
             }
@@ -257,7 +259,7 @@ enum StateFile: Hashable {
         return String(repeating: "0", count: 16 - text.count) + text
     }
 
-    private static func parseNumber(_ name: String, behind prefix: String) -> UInt64? {
+    private static func parseNumber(_ name: String, afterPrefix prefix: String) -> UInt64? {
         guard name.hasPrefix(prefix), name.utf8.count == prefix.utf8.count + 16 else { return nil }
         let digits = name.dropFirst(prefix.count)
         guard let number = UInt64(digits, radix: 16), self.hexDigits(number) == digits else { return nil }

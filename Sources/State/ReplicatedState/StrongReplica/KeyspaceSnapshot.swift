@@ -4,7 +4,7 @@ import Primitives
 
 extension Keyspace {
     /// Passes the mutations that recreate the keyspace to `take`, in batches. A batch ends as soon as it reaches `bytes`.
-    func snapshot(atMost bytes: Int, _ take: ([Mutation]) -> Void) {
+    func forEachSnapshotBatch(batchBytes bytes: Int, _ take: ([Mutation]) -> Void) {
         var piece: [Mutation] = []
         var size = 0
         func add(_ mutation: Mutation) {
@@ -19,7 +19,8 @@ extension Keyspace {
         for (number, database) in databases.enumerated() {
             for index in 0..<database.items.count {
                 let entry = database.items[index]
-                Keyspace.snapshot(of: entry.value.value, Keyspace.mutationKey(entry.key, in: number), add)
+                Keyspace.emitMutations(
+                    for: entry.value.value, key: Keyspace.mutationKey(entry.key, in: number), to: add)
                 guard entry.value.expiry != Item.never else { continue }
                 add(
                     .setExpiry(
@@ -31,7 +32,7 @@ extension Keyspace {
         if !piece.isEmpty { take(piece) }
     }
 
-    private static func snapshot(of value: Value, _ key: ByteString, _ add: (Mutation) -> Void) {
+    private static func emitMutations(for value: Value, key: ByteString, to add: (Mutation) -> Void) {
         switch value {
         case .integer, .text, .raw: add(.setString(key, value.string ?? .empty))
         case .list(let list):
@@ -47,7 +48,8 @@ extension Keyspace {
             for offset in 0..<stream.count {
                 add(
                     .setEntry(
-                        key, id: stream[offset].id.bytes, StreamEntryCoding.packed(stream[offset].words)))
+                        key, id: stream[offset].id.bytes, StreamEntryCoding.encodeFields(stream[offset].words)
+                    ))
             }
             for mutation in stream.metadataMutations(of: key) { add(mutation) }
         }

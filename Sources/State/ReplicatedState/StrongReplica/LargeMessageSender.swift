@@ -29,14 +29,14 @@ struct LargeMessageSender {
 
     var isEmpty: Bool { messages.isEmpty }
 
-    mutating func add(_ message: [UInt8], at now: MonotonicTime) {
+    mutating func enqueue(_ message: [UInt8], at now: MonotonicTime) {
         if messages.isEmpty { movedAt = now }
         messages.append(message)
         waiting += message.count
     }
 
     /// Handles the receiver's acknowledgement of all bytes up to `position`, and adjusts the window.
-    mutating func acknowledge(_ position: UInt64, at now: MonotonicTime) {
+    mutating func handleAcknowledgement(upTo position: UInt64, at now: MonotonicTime) {
         guard position > taken, position <= sent else { return }
         taken = position
         movedAt = now
@@ -123,7 +123,7 @@ struct LargeMessageReceiver {
     }
 
     /// Returns an acknowledgement of the position received so far, or nil if that position was already acknowledged.
-    mutating func acknowledgement() -> [UInt8]? {
+    mutating func takeAcknowledgement() -> [UInt8]? {
         guard next != told else { return nil }
         told = next
         var answer = [StrongReplica.MessageKind.taken]

@@ -57,7 +57,7 @@ extension StrongReplica {
     mutating func checkGroupHealth(at now: Now) {
         guard now.monotonic >= nextCheck, let core else { return }
         nextCheck = now.monotonic + .seconds(1)
-        let found = diagnose(of: core)
+        let found = diagnoseProblem(in: core)
         if found?.kind != suspicion?.kind {
             suspicion = found
             suspectedAt = now.monotonic
@@ -85,7 +85,7 @@ extension StrongReplica {
         suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
 
-    private func diagnose(of core: RaftCore) -> RaftGroupProblem? {
+    private func diagnoseProblem(in core: RaftCore) -> RaftGroupProblem? {
         if isOutdated {
             return RaftGroupProblem(
                 kind: .outdated,
@@ -149,21 +149,21 @@ extension StrongReplica {
     private mutating func failAllPendingRequests(_ trouble: RaftGroupProblem) {
         for (number, callers) in asked.sorted(by: { $0.key < $1.key }) {
             core?.abandonRequest(number)
-            failClients(callers, trouble)
+            failClientRequests(callers, trouble)
         }
-        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { failClients(readers, trouble) }
+        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { failClientRequests(readers, trouble) }
         asked = [:]
         reading = [:]
     }
 
-    private mutating func failClients(_ clients: [ClientID], _ trouble: RaftGroupProblem) {
+    private mutating func failClientRequests(_ clients: [ClientID], _ trouble: RaftGroupProblem) {
         for client in clients { server.failPendingRequests(client, "NOREPLICAS " + trouble.messageWithFix) }
     }
 
     /// Rejects this turn's requests if they can never be answered. Returns whether it rejected them.
     mutating func rejectIfUnanswerable(_ askings: [RaftClientRequest], at now: Now) -> Bool {
         guard let trouble, trouble.isPermanent, isProblemPersistent(at: now) else { return false }
-        failClients(askings.map(\.client), trouble)
+        failClientRequests(askings.map(\.client), trouble)
         return true
     }
 }

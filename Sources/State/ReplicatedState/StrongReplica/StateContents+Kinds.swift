@@ -2,19 +2,19 @@
 
 import Primitives
 
-extension StateContents {
-    package enum Kind: String, Sendable, CaseIterable {
+extension StateLogContents {
+    package enum ConsistencyMode: String, Sendable, CaseIterable {
         case eventual, strong
     }
 
     /// The consistency mode that wrote these contents, inferred from the snapshot or the first record.
-    package var kind: Kind {
+    package var kind: ConsistencyMode {
         if let first = records.first, chunks.isEmpty {
             // An eventual replica's log begins with its epoch, 4 bytes.
             return first.type == StateReplica.RecordType.epoch && first.payload.count == 4
                 ? .eventual : .strong
         }
-        return (try? PersistentState(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
+        return (try? RaftPersistentState(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
     }
 
     /// Returns the initial log of a new replica with the same visible data, in either consistency mode.
@@ -25,30 +25,32 @@ extension StateContents {
     ///   - group: under strong consistency, the ID of the Raft group, which starts with only this replica.
     ///   - seed: a random seed for hashing keys.
     ///   - hasUsers: false to omit the ACL users.
-    /// - Throws: `StateUnreadable` if these contents can't be decoded.
+    /// - Throws: `UnreadableStateError` if these contents can't be decoded.
     package func converted(
-        as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64,
-        hasUsers: Bool = true
-    ) throws(StateUnreadable) -> StateContents {
+        to kind: ConsistencyMode, name: [UInt8], fileGroup files: StateGroupID, raftGroup group: UInt64,
+        at now: Now, seed: UInt64,
+        includesUsers hasUsers: Bool = true
+    ) throws(UnreadableStateError) -> StateLogContents {
         var keyspace = Keyspace(seed: seed)
         keyspace.apply(try visibleMutations(at: now, seed: seed))
         if !hasUsers {
             keyspace.apply(
-                keyspace.catalog.entries.keys.filter { Catalog.parseKey($0)?.kind == .user }.map {
-                    .delete($0)
-                })
+                keyspace.catalog.entries.keys.filter { UserAndFunctionCatalog.parseKey($0)?.kind == .user }
+                    .map {
+                        .delete($0)
+                    })
         }
         guard kind == .strong else {
             var shown: [Mutation] = []
-            keyspace.snapshot(atMost: Limits.stateChunkBytesMaximum) { shown += $0 }
-            return StateContents(showing: shown, group: files, as: name, at: now, seed: seed)
+            keyspace.forEachSnapshotBatch(batchBytes: Limits.stateChunkBytesMaximum) { shown += $0 }
+            return StateLogContents(showing: shown, group: files, as: name, at: now, seed: seed)
         }
-        var persistentState = PersistentState()
+        var persistentState = RaftPersistentState()
         persistentState.hardState.group = group
-        persistentState.snapshot.lastIncluded = RaftPosition(index: 1, term: 1)
+        persistentState.snapshot.lastIncluded = RaftLogPosition(index: 1, term: 1)
         persistentState.snapshot.members = RaftMembership(voters: [StrongReplica.nodeID(named: name)])
-        persistentState.snapshot.state = GroupChanges.snapshot(of: keyspace, at: now.wall)
-        var result = StateContents(group: files)
+        persistentState.snapshot.state = TimedMutationBatch.encodeSnapshot(of: keyspace, at: now.wall)
+        var result = StateLogContents(group: files)
         var left = persistentState.encoded()[...]
         while !left.isEmpty {
             result.chunks.append(Array(left.prefix(Limits.stateChunkBytesMaximum)))
@@ -57,42 +59,43 @@ extension StateContents {
         return result
     }
 
-    private func visibleMutations(at now: Now, seed: UInt64) throws(StateUnreadable) -> [Mutation] {
+    private func visibleMutations(at now: Now, seed: UInt64) throws(UnreadableStateError) -> [Mutation] {
         let hash = SeededHash(k0: seed, k1: ~seed)
         if kind == .eventual {
-            return try recoveredStore(ReplicaID(naming: [0], epoch: 0), hash, at: now).visibleContents()
+            return try recoveredStore(ReplicaID(naming: [0], epoch: 0), hash, at: now)
+                .mutationsForVisibleContents()
         }
         do {
-            let persistentState = try persistentState()
+            let persistentState = try decodeRaftState()
             var shown =
                 persistentState.snapshot.state.isEmpty
-                ? [] : try GroupChanges(encoded: persistentState.snapshot.state).mutations
+                ? [] : try TimedMutationBatch(encoded: persistentState.snapshot.state).mutations
             for entry in persistentState.entries {
                 guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
-                shown += try GroupChanges(encoded: bytes).mutations
+                shown += try TimedMutationBatch(encoded: bytes).mutations
             }
             return shown
         } catch {
-            throw StateUnreadable(description: "\(error)")
+            throw UnreadableStateError(description: "\(error)")
         }
     }
 
-    private func persistentState() throws -> PersistentState {
+    private func decodeRaftState() throws -> RaftPersistentState {
         var persistentState =
-            chunks.isEmpty ? PersistentState() : try PersistentState(encoded: chunks.flatMap { $0 })
+            chunks.isEmpty ? RaftPersistentState() : try RaftPersistentState(encoded: chunks.flatMap { $0 })
         for record in records {
-            guard persistentState.replay(try RaftRecord(type: record.type, record.payload)) else {
-                throw StateUnreadable(description: "the log's records are inconsistent")
+            guard persistentState.replay(try RaftDiskRecord(type: record.type, record.payload)) else {
+                throw UnreadableStateError(description: "the log's records are inconsistent")
             }
         }
         return persistentState
     }
 
     /// The last position of the Raft log; the replica with the later position has more data. Nil if this isn't a readable Raft log.
-    package var lastRaftPosition: RaftPosition? {
-        guard kind == .strong, let persistentState = try? persistentState() else { return nil }
+    package var lastRaftPosition: RaftLogPosition? {
+        guard kind == .strong, let persistentState = try? decodeRaftState() else { return nil }
         let last = persistentState.snapshot.lastIncluded
-        return RaftPosition(
+        return RaftLogPosition(
             index: last.index + UInt64(persistentState.entries.count),
             term: persistentState.entries.last?.term ?? last.term)
     }

@@ -6,7 +6,7 @@
 
 import Primitives
 
-struct BusyLeader {
+struct BusyLeaderState {
     let node: RaftNodeID
     /// The time from which requests are answered BUSY.
     var refusesAt: MonotonicTime
@@ -16,10 +16,11 @@ struct BusyLeader {
     var held: [RaftClientRequest] = []
 }
 
-extension GroupKeepalive {
+extension RaftKeepalive {
     /// Returns the leader's notices to its followers that scripts have been running for `duration`, or have finished if that is nil.
-    package func notices(ofScripts duration: MonotonicTime.Duration?) -> [(to: InstanceID, message: [UInt8])]
-    {
+    package func busyNotices(scriptDuration duration: MonotonicTime.Duration?) -> [(
+        to: InstanceID, message: [UInt8]
+    )] {
         guard isLeading else { return [] }
         var message: [UInt8] = [StrongReplica.MessageKind.busy]
         if let duration { message.appendBigEndian(UInt32(clamping: duration.milliseconds)) }
@@ -28,7 +29,7 @@ extension GroupKeepalive {
 }
 
 extension StrongReplica {
-    mutating func handle(busy message: [UInt8], from peerIndex: Int, at now: Now) {
+    mutating func handleBusyNotice(_ message: [UInt8], from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, node == core?.leader else { return }
         guard message.count >= 5 else {
             busyLeader?.endsAt = now.monotonic
@@ -36,13 +37,13 @@ extension StrongReplica {
         }
         let duration: UInt64 = message[1..<5].reduce(0) { $0 << 8 | UInt64($1) }
         let limit: UInt64 = Limits.scriptBusyDuration.milliseconds
-        busyLeader = BusyLeader(
+        busyLeader = BusyLeaderState(
             node: node, refusesAt: now.monotonic + .milliseconds(limit - min(limit, duration)),
             endsAt: now.monotonic + .seconds(1), held: busyLeader?.held ?? [])
     }
 
     /// Returns the requests that may be sent to the leader now. While the leader is busy, requests are held or answered BUSY.
-    mutating func sendableRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
+    mutating func takeSendableRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
         guard let busy = busyLeader else { return askings }
         guard now.monotonic < busy.endsAt, busy.node == core?.leader else {
             busyLeader = nil
@@ -57,11 +58,11 @@ extension StrongReplica {
             reading.sorted { $0.key < $1.key }.flatMap(\.value) + (busy.held + askings).map(\.client)
         busyLeader?.held = []
         reading = [:]
-        for client in clients { server.failPendingRequests(client, WaitingClients.refusal) }
+        for client in clients { server.failPendingRequests(client, ClientsWaitingForScript.refusal) }
         return []
     }
 
-    func nextBusyDeadline(at now: Now) -> MonotonicTime? {
+    func nextBusyLeaderDeadline(at now: Now) -> MonotonicTime? {
         busyLeader.map { now.monotonic < $0.refusesAt ? min($0.refusesAt, $0.endsAt) : $0.endsAt }
     }
 }

@@ -20,11 +20,11 @@ final class RaftGroupStatistics {
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
 
-    func hooks(_ published: PublishedMessages) -> StateHooks {
-        var hooks = StateHooks()
+    func makeServerHooks(_ published: PublishedMessageQueue) -> StateServerHooks {
+        var hooks = StateServerHooks()
         hooks.sections = [
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
-            (name: "storage", heading: "Storage", fields: { self.log?.fields(fsync: "always") ?? [] }),
+            (name: "storage", heading: "Storage", fields: { self.log?.infoFields(fsync: "always") ?? [] }),
         ]
         // An acknowledged write is on the disks of a majority of voters, so WAIT reports the size of a majority minus one.
         hooks.acknowledgedReplicas = { self.members.voters.count / 2 }
@@ -74,7 +74,7 @@ extension StrongReplica {
 
     /// Registers a new client connection. Returns nil if the connection limit is reached.
     package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
-        server.open(address: address, localAddress: local, now: clock.groupTime(now))
+        server.openConnection(address: address, localAddress: local, now: clock.groupTime(now))
     }
 
     package mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now) {
@@ -83,12 +83,12 @@ extension StrongReplica {
     }
 
     package mutating func handleClientClosed(_ client: ClientID, at now: Now) {
-        server.close(client, now: clock.groupTime(now))
+        server.handleConnectionClosed(client, now: clock.groupTime(now))
     }
 
     /// Records that the client has stopped reading its replies, or has resumed.
     package mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool) {
-        server.setPaused(client, isPaused)
+        server.setOutputPaused(client, isPaused)
     }
 
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }

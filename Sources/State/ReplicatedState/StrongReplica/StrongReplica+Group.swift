@@ -9,7 +9,7 @@
 import Primitives
 
 /// A connected replica.
-struct StrongPeer {
+struct ConnectedRaftReplica {
     let instance: InstanceID
     /// The peer's Raft node ID, or nil if it hasn't sent a hello or is being ignored.
     var node: RaftNodeID?
@@ -32,7 +32,7 @@ struct StrongPeer {
 }
 
 /// The first message between two replicas.
-struct GroupHello: Hashable {
+struct RaftHelloMessage: Hashable {
     static let version: UInt8 = 1
 
     /// The ID of the sender's group, or 0 if it has none yet.
@@ -55,30 +55,31 @@ struct GroupHello: Hashable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(GroupHello.version)
-        out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
-        out.fixedUInt64(group)
-        out.fixedUInt64(node.number)
-        out.unsigned(incarnation)
-        out.unsigned(known)
-        if let events { out.unsigned(UInt64(events)) }
+        out.writeByte(RaftHelloMessage.version)
+        out.writeByte(
+            (isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
+        out.writeFixedUInt64(group)
+        out.writeFixedUInt64(node.number)
+        out.writeVarint(incarnation)
+        out.writeVarint(known)
+        if let events { out.writeVarint(UInt64(events)) }
         return out.bytes
     }
 
     /// Decodes a hello message, ignoring fields that later versions append.
-    init(encoded bytes: [UInt8]) throws(CompactError) {
+    init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(bytes)
-        _ = try reader.byte()
-        let flags = try reader.byte()
+        _ = try reader.readByte()
+        let flags = try reader.readByte()
         isGuest = flags & 1 != 0
         isWitness = flags & 2 != 0
         takesPieces = flags & 4 != 0
         readsSummaries = flags & 64 != 0
-        group = try reader.fixedUInt64()
-        node = RaftNodeID(try reader.fixedUInt64())
-        incarnation = try reader.unsigned()
-        known = try reader.unsigned()
-        if reader.remaining > 0 { events = UInt16(truncatingIfNeeded: try reader.unsigned()) }
+        group = try reader.readFixedUInt64()
+        node = RaftNodeID(try reader.readFixedUInt64())
+        incarnation = try reader.readVarint()
+        known = try reader.readVarint()
+        if reader.remaining > 0 { events = UInt16(truncatingIfNeeded: try reader.readVarint()) }
     }
 
     init(
@@ -97,38 +98,42 @@ struct GroupHello: Hashable {
 extension StrongReplica {
     // MARK: Connecting to peers
 
-    package mutating func replicaUp(_ instance: InstanceID, at now: Now, effects out: inout [Effect]) {
+    package mutating func handleReplicaConnected(
+        _ instance: InstanceID, at now: Now, effects out: inout [Effect]
+    ) {
         peers.removeAll { $0.instance == instance }
-        peers.append(StrongPeer(instance: instance))
+        peers.append(ConnectedRaftReplica(instance: instance))
         arePeersNew = true
-        sendHello(instance)
-        drainEffects(&out)
+        sendHello(to: instance)
+        drainEffects(into: &out)
     }
 
-    package mutating func replicaDown(_ instance: InstanceID, at now: Now, effects out: inout [Effect]) {
+    package mutating func handleReplicaDisconnected(
+        _ instance: InstanceID, at now: Now, effects out: inout [Effect]
+    ) {
         let node = peers.first { $0.instance == instance }?.node
         peers.removeAll { $0.instance == instance }
         arePeersNew = true
         if let node, !peers.contains(where: { $0.node == node }) {
-            core?.peerDisconnected(node, at: now.monotonic)
+            core?.handlePeerDisconnected(node, at: now.monotonic)
         }
         if isServing { processRaftEffects(at: now) }
-        drainEffects(&out)
+        drainEffects(into: &out)
     }
 
     /// Sends hellos to the peers that connected while the log was being read.
-    mutating func sendHelloToEarlyPeers(at now: Now) { for peer in peers { sendHello(peer.instance) } }
+    mutating func sendHelloToAllPeers(at now: Now) { for peer in peers { sendHello(to: peer.instance) } }
 
-    private mutating func sendHello(_ instance: InstanceID, known: UInt64 = 0) {
+    private mutating func sendHello(to instance: InstanceID, knownIncarnation known: UInt64 = 0) {
         guard let core else { return }
-        var hello = GroupHello(
+        var hello = RaftHelloMessage(
             group: core.hardState.group, node: core.id, incarnation: core.hardState.incarnation, known: known,
             isGuest: settings.isGuest, isWitness: settings.core.isWitness)
         hello.events = announcedEvents.rawValue
         effects.append(.send([MessageKind.hello] + hello.encoded(), to: instance))
     }
 
-    mutating func handleHello(_ hello: GroupHello, from peerIndex: Int, at now: Now) {
+    mutating func handleHello(_ hello: RaftHelloMessage, from peerIndex: Int, at now: Now) {
         guard let core, !isOutdated else { return }
         let instance = peers[peerIndex].instance
         if hello.node == core.id {
@@ -153,14 +158,14 @@ extension StrongReplica {
             return
         }
         if let known = incarnations[hello.node], hello.incarnation < known {
-            sendHello(instance, known: known)
+            sendHello(to: instance, knownIncarnation: known)
             return ignorePeer(peerIndex, "its directory is older than its earlier messages")
         }
         // Detect a restart by the incarnation, because the peer may have restarted without its session being seen to close.
         let isRestarted =
             incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
         if hello.isGuest {
-            self.core?.delayPromotion(hello.node, until: now.monotonic + Limits.groupGuestTimeout)
+            self.core?.delayLearnerPromotion(hello.node, until: now.monotonic + Limits.groupGuestTimeout)
         }
         let isNew = peers[peerIndex].node == nil || isRestarted
         peers[peerIndex].node = hello.node
@@ -174,25 +179,25 @@ extension StrongReplica {
         if hello.readsSummaries { summaries.readers.insert(hello.node) }
         arePeersNew = true
         if core.hardState.group == 0, hello.group != 0 {
-            self.core?.join(hello.group)
+            self.core?.joinGroup(hello.group)
             effects.append(
                 .log(.notice, "this replica joined state group \(hexadecimal(hello.group))"))
-            for peer in peers { sendHello(peer.instance) }
+            for peer in peers { sendHello(to: peer.instance) }
         } else if isNew {
-            sendHello(instance)
+            sendHello(to: instance)
         }
-        self.core?.peerConnected(hello.node, at: now.monotonic)
+        self.core?.handlePeerConnected(hello.node, at: now.monotonic)
     }
 
     /// Sends new hellos to the peers if a client has changed which events this replica publishes.
-    mutating func announceEventsIfChanged() {
+    mutating func announceKeyEventsIfChanged() {
         guard server.keyspace.settings.events != announcedEvents else { return }
         announcedEvents = server.keyspace.settings.events
-        for peer in peers { sendHello(peer.instance) }
+        for peer in peers { sendHello(to: peer.instance) }
     }
 
     /// Records which keyspace events the peers publish, and whether any replica runs release 0.1.0.
-    mutating func updatePeerRequirements() {
+    mutating func updatePeerCapabilities() {
         var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
             events.formUnion(peer.events)
@@ -216,30 +221,30 @@ extension StrongReplica {
     /// On the leader, updates the witness, or else adds the connected replicas that aren't members yet as learners.
     mutating func addNewLearners(at now: Now) {
         guard let core, core.isLeader else { return }
-        if chooseWitness(core.members, at: now) { return }
+        if updateWitnessMembership(core.members, at: now) { return }
         let members = core.members
         let new = peers.filter { !$0.isLeaving && !$0.isWitness }.compactMap(\.node)
             .filter { !members.allMembers.contains($0) }
         guard !new.isEmpty else { return }
-        _ = self.core?.change(
+        _ = self.core?.changeMembership(
             voters: members.voters, learners: members.learners + new, at: now.monotonic)
     }
 
     /// Adds a connected witness to a group of two voters, or removes an absent witness so that another can replace it. Returns
     /// whether the membership changed.
-    private mutating func chooseWitness(_ members: RaftMembership, at now: Now) -> Bool {
+    private mutating func updateWitnessMembership(_ members: RaftMembership, at now: Now) -> Bool {
         guard members.voters.count == 2 else { return false }
         let present = peers.filter { $0.isWitness && !$0.isLeaving }.compactMap(\.node)
         guard let first = present.first else { return false }
         guard let witness = members.witness else {
-            return core?.change(witness: first, at: now.monotonic) ?? false
+            return core?.changeWitness(to: first, at: now.monotonic) ?? false
         }
-        return !present.contains(witness) && core?.change(witness: nil, at: now.monotonic) ?? false
+        return !present.contains(witness) && core?.changeWitness(to: nil, at: now.monotonic) ?? false
     }
 }
 
 extension Limits {
-    /// The delay before a possibly short-lived replica (`GroupHello.isGuest`) may become a voter.
+    /// The delay before a possibly short-lived replica (`RaftHelloMessage.isGuest`) may become a voter.
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
     /// The maximum size of the entries in one Raft message, and of a snapshot chunk.
     static let groupBatchBytes = 256 << 10

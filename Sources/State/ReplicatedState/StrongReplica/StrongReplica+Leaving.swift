@@ -25,8 +25,8 @@ extension StrongReplica {
         }
         releaseDepartingReplicas(at: now)
         processRaftEffects(at: now)
-        sendMessages(at: now)
-        drainEffects(&out)
+        flushOutgoingMessages(at: now)
+        drainEffects(into: &out)
     }
 
     mutating func handleLeaveNotice(from peerIndex: Int, at now: Now) {
@@ -62,7 +62,7 @@ extension StrongReplica {
         let learners = members.learners.filter { !leavers.contains($0) && !voters.contains($0) }
         if voters != members.voters || learners != members.learners {
             // Request the membership change. This function is called again until the change is complete.
-            _ = self.core?.change(voters: voters, learners: learners, at: now.monotonic)
+            _ = self.core?.changeMembership(voters: voters, learners: learners, at: now.monotonic)
             return
         }
         for node in leavers {

@@ -5,13 +5,13 @@ import Primitives
 extension StrongReplica {
     // MARK: Raft effects
 
-    mutating func handleEffect(_ effect: RaftEffect, at now: Now) {
+    mutating func handleRaftEffect(_ effect: RaftEffect, at now: Now) {
         switch effect {
         case .persist(let record):
             guard isServing else { return lateRecords.append(record) }
             withStorage(at: now) { storage, found in storage.append(record, &found) }
         case .send(let node, let message):
-            if !withholdIfUnreadable(message, from: node) { send(message, to: node, at: now) }
+            if !withholdIfPeerCannotDecode(message, to: node) { send(message, to: node, at: now) }
         case .committed(let index, let entry, let isRepeated):
             guard index > appliedIndex, !hasDiverged else { return }
             if !isRepeated { apply(entry, index, at: now) }
@@ -25,8 +25,8 @@ extension StrongReplica {
             guard index <= appliedIndex else { return }
             hasDiverged = true
             server.disconnectRolledBackClients(from: index, now: clock.groupTime(now))
-        case .execute(let tag, let payload): execute(tag, payload, at: now)
-        case .answered(let number, let answer): deliverAnswers(number, answer, at: now)
+        case .execute(let tag, let payload): runOrQueueRequest(tag, payload, at: now)
+        case .answered(let number, let answer): deliverAnswers(forRequest: number, answer, at: now)
         case .readable(let ids): runReadyReads(ids, at: now)
         case .snapshotWanted: isSnapshotWanted = true
         case .install(let snapshot):
@@ -40,8 +40,8 @@ extension StrongReplica {
     private mutating func apply(_ entry: RaftEntry, _ index: UInt64, at now: Now) {
         guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { return }
         do {
-            let changes = try GroupChanges(encoded: bytes)
-            recordSummaryIndex(in: changes.mutations, at: index)
+            let changes = try TimedMutationBatch(encoded: bytes)
+            recordLargeChangeIndex(in: changes.mutations, at: index)
             server.apply(changes.mutations, now: clock.groupTime(now))
         } catch {
             // Fail, because skipping the entry would make this replica diverge from the others.
@@ -53,13 +53,13 @@ extension StrongReplica {
     private mutating func becomeLeader(_ term: UInt64, at now: Now) {
         waiting = []
         facts.leader = core?.id
-        catchUp(to: core?.lastPosition.index ?? 0, at: now)
+        applyEntries(through: core?.lastPosition.index ?? 0, at: now)
         effects.append(.leads(true))
         effects.append(.log(.info, "this replica became the leader in term \(term)"))
     }
 
     /// Applies the log entries that the keyspace doesn't have yet.
-    private mutating func catchUp(to index: UInt64, at now: Now) {
+    private mutating func applyEntries(through index: UInt64, at now: Now) {
         for entry in core?.entries(after: appliedIndex) ?? [] where appliedIndex < index {
             // Advance `appliedIndex` first, because clients that are served during `apply` see this entry.
             appliedIndex += 1
@@ -74,22 +74,23 @@ extension StrongReplica {
     ) {
         var found: [RaftStorage.Effect] = []
         input(&storage, &found)
-        for effect in found { handleEffect(effect, at: now) }
+        for effect in found { handleStorageEffect(effect, at: now) }
     }
 
-    private mutating func handleEffect(_ effect: RaftStorage.Effect, at now: Now) {
+    private mutating func handleStorageEffect(_ effect: RaftStorage.Effect, at now: Now) {
         switch effect {
         case .perform(let job):
             jobs += 1
             effects.append(.perform(job))
-        case .opened(let persistentState, let records): handleLogOpened(persistentState, records, at: now)
+        case .opened(let persistentState, let records):
+            handleLogOpened(persistentState, recordCount: records, at: now)
         case .refused(let refusal):
             effects.append(.failed(refusal.description(in: .strong, other: settings.otherFiles)))
         case .gapped: effects.append(.failed("the log's records are inconsistent: run `mesh state verify`"))
-        case .persisted(let record): core?.handlePersisted(through: record, at: now.monotonic)
+        case .persisted(let record): core?.handlePersisted(throughRecord: record, at: now.monotonic)
         case .saveWanted: isSaveWanted = true
         case .saved(let index):
-            core?.compact(through: index)
+            core?.compactLog(through: index)
             summaries.saved = index
             summaries.isSaving = false
             facts.lastSnapshot = now.wall
@@ -119,9 +120,10 @@ extension StrongReplica {
         }
     }
 
-    private mutating func handleLogOpened(_ persistentState: PersistentState, _ records: UInt64, at now: Now)
-    {
-        if case .reopening = phase { return finishReload(persistentState, at: now) }
+    private mutating func handleLogOpened(
+        _ persistentState: RaftPersistentState, recordCount records: UInt64, at now: Now
+    ) {
+        if case .reopening = phase { return finishKeyspaceReload(persistentState, at: now) }
         guard loadSnapshot(persistentState.snapshot, at: now) else { return }
         core = RaftCore(
             settings.core, persistentState: persistentState, records: records,
@@ -129,7 +131,7 @@ extension StrongReplica {
             group: settings.founds ?? 0, at: now.monotonic, randomState: settings.seed)
         phase = .serving
         effects.append(.ready)
-        sendHelloToEarlyPeers(at: now)
+        sendHelloToAllPeers(at: now)
     }
 
     /// Replaces the keyspace's contents with a snapshot. Returns false if the snapshot can't be decoded.
@@ -138,7 +140,7 @@ extension StrongReplica {
         appliedIndex = snapshot.lastIncluded.index
         guard !snapshot.state.isEmpty else { return true }
         do {
-            server.apply(try GroupChanges(encoded: snapshot.state).mutations, now: clock.groupTime(now))
+            server.apply(try TimedMutationBatch(encoded: snapshot.state).mutations, now: clock.groupTime(now))
             return true
         } catch {
             effects.append(.failed("cannot read the snapshot: \(error); update mesh"))
@@ -150,7 +152,7 @@ extension StrongReplica {
 
     /// Creates the requested snapshots, and then runs the requests that waited for them. Returns false if nothing is pending, or
     /// if the keyspace doesn't hold exactly the committed state yet.
-    mutating func makeSnapshots(at now: Now) -> Bool {
+    mutating func createPendingSnapshots(at now: Now) -> Bool {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false
             isSaveWanted = true
@@ -161,15 +163,15 @@ extension StrongReplica {
         }
         if isSaveWanted || isSnapshotWanted {
             let time = WallTime(milliseconds: server.keyspace.now)
-            let state = GroupChanges.snapshot(of: server.keyspace, at: time)
-            if isSaveWanted { storage.save(core.persistentState(state: state)) }
+            let state = TimedMutationBatch.encodeSnapshot(of: server.keyspace, at: time)
+            if isSaveWanted { storage.beginSavingSnapshot(core.persistentState(applicationState: state)) }
             if isSnapshotWanted { self.core?.provideSnapshot(state: state) }
             isSaveWanted = false
             isSnapshotWanted = false
         }
         let requests = waiting
         waiting = []
-        for (tag, payload) in requests { run(tag, payload, at: now) }
+        for (tag, payload) in requests { runRequest(tag, payload, at: now) }
         return true
     }
 
@@ -177,7 +179,7 @@ extension StrongReplica {
 
     /// Returns whether the log may be reloaded now. A leader first waits for its entries to commit and then transfers the
     /// leadership, so that the group stays available during the reload.
-    mutating func prepareForReload(at now: Now) -> Bool {
+    mutating func prepareForKeyspaceReload(at now: Now) -> Bool {
         guard let core, core.isLeader else { return true }
         guard core.commitIndex == core.lastPosition.index else { return false }
         if !isReplaced { self.core?.transferLeadership(at: now.monotonic) }
@@ -186,7 +188,7 @@ extension StrongReplica {
     }
 
     /// Closes the log in order to reload the keyspace from it. Meanwhile, all messages from peers except hellos are ignored.
-    mutating func beginReload(at now: Now) {
+    mutating func beginKeyspaceReload(at now: Now) {
         phase = .reopening
         withdrawKeepalive()
         effects.append(
@@ -202,17 +204,17 @@ extension StrongReplica {
         withStorage(at: now) { storage, found in storage.open(&found) }
     }
 
-    private mutating func finishReload(_ persistentState: PersistentState, at now: Now) {
+    private mutating func finishKeyspaceReload(_ persistentState: RaftPersistentState, at now: Now) {
         guard let core, loadSnapshot(persistentState.snapshot, at: now) else { return }
-        catchUp(to: core.isLeader ? core.lastPosition.index : core.commitIndex, at: now)
+        applyEntries(through: core.isLeader ? core.lastPosition.index : core.commitIndex, at: now)
         hasDiverged = false
         isReplaced = false
         phase = .serving
         let records = lateRecords
         lateRecords = []
-        for record in records { handleEffect(.persist(record), at: now) }
-        for id in lateReads { self.core?.read(id) }
+        for record in records { handleRaftEffect(.persist(record), at: now) }
+        for id in lateReads { self.core?.queueLinearizableRead(id) }
         lateReads = []
-        self.core?.retryUnanswered(at: now.monotonic)
+        self.core?.retryUnansweredRequests(at: now.monotonic)
     }
 }

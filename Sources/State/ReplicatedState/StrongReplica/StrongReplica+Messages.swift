@@ -40,19 +40,19 @@ extension StrongReplica {
         guard isServing || kind == MessageKind.hello else { return }
         switch kind {
         case MessageKind.hello:
-            if let hello = try? GroupHello(encoded: Array(message.dropFirst())) {
+            if let hello = try? RaftHelloMessage(encoded: Array(message.dropFirst())) {
                 handleHello(hello, from: peerIndex, at: now)
             }
-        case MessageKind.part: receive(part: message, from: peerIndex, at: now)
-        case MessageKind.piece: receive(piece: message, from: peerIndex, at: now)
+        case MessageKind.part: receiveRaftBatchPart(message, from: peerIndex, at: now)
+        case MessageKind.piece: receiveLargeMessagePiece(message, from: peerIndex, at: now)
         case MessageKind.taken:
             guard message.count >= 9 else { break }
-            peers[peerIndex].lane.acknowledge(
-                message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
-        case MessageKind.busy: handle(busy: message, from: peerIndex, at: now)
+            peers[peerIndex].lane.handleAcknowledgement(
+                upTo: message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
+        case MessageKind.busy: handleBusyNotice(message, from: peerIndex, at: now)
         case MessageKind.leaving: handleLeaveNotice(from: peerIndex, at: now)
         case StateReplica.MessageKind.published:
-            if let (channel, text) = PublishedMessages.decode(message.dropFirst()) {
+            if let (channel, text) = PublishedMessageQueue.decode(message.dropFirst()) {
                 server.publish(text, to: channel)
             }
         case StateReplica.MessageKind.gossip:
@@ -68,10 +68,10 @@ extension StrongReplica {
             effects.append(.log(.info, "unknown message kind \(kind) from replica \(instance)"))
         }
         if isServing { processRaftEffects(at: now) }
-        drainEffects(&out)
+        drainEffects(into: &out)
     }
 
-    private mutating func receive(part message: [UInt8], from peerIndex: Int, at now: Now) {
+    private mutating func receiveRaftBatchPart(_ message: [UInt8], from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, message.count >= 10 else { return }
         let time = message[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
         if core?.leader == node, core?.isLeader == false {
@@ -89,15 +89,15 @@ extension StrongReplica {
         peers[peerIndex].arriving = []
         do {
             while reader.remaining > 0 {
-                let bytes = try reader.readBytes(try reader.count(of: "bytes"))
+                let bytes = try reader.readBytes(try reader.readItemCount(of: "bytes"))
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
             }
         } catch { logDecodingError(of: error, from: node) }
     }
 
-    private mutating func receive(piece message: [UInt8], from peerIndex: Int, at now: Now) {
+    private mutating func receiveLargeMessagePiece(_ message: [UInt8], from peerIndex: Int, at now: Now) {
         let outcome = peers[peerIndex].arrival.receivePiece(message)
-        if let answer = peers[peerIndex].arrival.acknowledgement() {
+        if let answer = peers[peerIndex].arrival.takeAcknowledgement() {
             effects.append(.send(answer, to: peers[peerIndex].instance))
         }
         guard let node = peers[peerIndex].node else { return }
@@ -115,7 +115,7 @@ extension StrongReplica {
         effects.append(.log(.error, "replica \(peers[peerIndex].instance) sent an unterminated message"))
     }
 
-    private mutating func logDecodingError(of error: CompactError, from node: RaftNodeID) {
+    private mutating func logDecodingError(of error: CompactDecodingError, from node: RaftNodeID) {
         let text =
             if case .unknown = error {
                 "cannot parse a message from replica \(node.text): \(error); update mesh"
@@ -134,18 +134,18 @@ extension StrongReplica {
         let bytes = message.encoded()
         if message.requiresOrdering, bytes.count > Limits.groupPartBytes / 2 || !peers[peerIndex].lane.isEmpty
         {
-            peers[peerIndex].lane.add(bytes, at: now.monotonic)
+            peers[peerIndex].lane.enqueue(bytes, at: now.monotonic)
         } else {
-            peers[peerIndex].leaving.append(RaftMessage.framed(bytes))
+            peers[peerIndex].leaving.append(RaftMessage.lengthPrefixed(bytes))
         }
     }
 
     /// Sends this turn's Raft messages, in parts that fit a session.
-    mutating func sendMessages(at now: Now) {
+    mutating func flushOutgoingMessages(at now: Now) {
         let time = WallTime(milliseconds: server.keyspace.now)
         var isCrowded = false
         for peerIndex in peers.indices {
-            if !peers[peerIndex].leaving.isEmpty { sendParts(to: peerIndex, at: time) }
+            if !peers[peerIndex].leaving.isEmpty { sendBatchedMessages(to: peerIndex, at: time) }
             while let piece = peers[peerIndex].lane.nextPiece(at: now.monotonic) {
                 effects.append(.send(piece, to: peers[peerIndex].instance))
             }
@@ -156,7 +156,7 @@ extension StrongReplica {
         }
     }
 
-    private mutating func sendParts(to peerIndex: Int, at time: WallTime) {
+    private mutating func sendBatchedMessages(to peerIndex: Int, at time: WallTime) {
         var messages: [[UInt8]] = []
         swap(&messages, &peers[peerIndex].leaving)
         let instance = peers[peerIndex].instance
@@ -164,23 +164,25 @@ extension StrongReplica {
         var size = 0
         for message in messages {
             if size + message.count > Limits.groupPartBytes, !small.isEmpty {
-                effects.append(.send(StrongReplica.encodePart(small, hasMore: false, at: time), to: instance))
+                effects.append(
+                    .send(StrongReplica.encodeBatchPart(small, hasMore: false, at: time), to: instance))
                 small = []
                 size = 0
             }
             var rest = message[...]
             while rest.count > Limits.groupPartBytes {
                 let part = Array(rest.prefix(Limits.groupPartBytes))
-                effects.append(.send(StrongReplica.encodePart([part], hasMore: true, at: time), to: instance))
+                effects.append(
+                    .send(StrongReplica.encodeBatchPart([part], hasMore: true, at: time), to: instance))
                 rest = rest.dropFirst(Limits.groupPartBytes)
             }
             small.append(Array(rest))
             size += rest.count
         }
-        effects.append(.send(StrongReplica.encodePart(small, hasMore: false, at: time), to: instance))
+        effects.append(.send(StrongReplica.encodeBatchPart(small, hasMore: false, at: time), to: instance))
     }
 
-    static func encodePart(_ messages: [[UInt8]], hasMore: Bool, at time: WallTime) -> [UInt8] {
+    static func encodeBatchPart(_ messages: [[UInt8]], hasMore: Bool, at time: WallTime) -> [UInt8] {
         var part = [MessageKind.part, hasMore ? 1 : 0]
         part.reserveCapacity(messages.reduce(10) { $0 + $1.count })
         part.appendBigEndian(UInt64(bitPattern: time.milliseconds))
@@ -200,7 +202,7 @@ extension StrongReplica {
         defer { published.messages.removeAll(keepingCapacity: true) }
         for (channel, text) in published.messages {
             effects.append(.published(text, to: channel))
-            let message: [UInt8] = PublishedMessages.encoded(text.bytes, on: channel)
+            let message: [UInt8] = PublishedMessageQueue.encoded(text.bytes, on: channel)
             guard message.count <= Limits.stateMessageBytesMaximum else {
                 effects.append(
                     .log(.info, "a published message of \(message.count) bytes is too large to replicate"))
@@ -213,12 +215,12 @@ extension StrongReplica {
 
 extension RaftMessage {
     /// The encoded message with a length prefix, as it appears in a batch.
-    var framed: [UInt8] { RaftMessage.framed(encoded()) }
+    var framed: [UInt8] { RaftMessage.lengthPrefixed(encoded()) }
 
-    static func framed(_ bytes: [UInt8]) -> [UInt8] {
+    static func lengthPrefixed(_ bytes: [UInt8]) -> [UInt8] {
         var out = CompactWriter()
         out.bytes.reserveCapacity(bytes.count + 5)
-        out.unsigned(UInt64(bytes.count))
+        out.writeVarint(UInt64(bytes.count))
         out.bytes += bytes
         return out.bytes
     }

@@ -8,7 +8,7 @@ extension StrongReplica {
     /// Submits the client requests queued since the last turn: the writes as batched requests to the leader, and the reads as one
     /// Raft read.
     mutating func submitClientRequests(at now: Now) {
-        let askings: [RaftClientRequest] = sendableRequests(server.takeRaftRequests(), at: now)
+        let askings: [RaftClientRequest] = takeSendableRequests(server.takeRaftRequests(), at: now)
         guard !askings.isEmpty, !rejectIfUnanswerable(askings, at: now) else { return }
         var callers: [ClientID] = []
         var readers: [ClientID] = []
@@ -20,7 +20,7 @@ extension StrongReplica {
             case .calls(let client, let asked):
                 let size = asked.calls.reduce(16) { $0 + $1.approximateSize }
                 if bytes + size > Limits.groupRequestBytesMaximum, !calls.isEmpty {
-                    submit(calls, callers)
+                    submitToLeader(calls, from: callers)
                     calls = []
                     callers = []
                     bytes = 0
@@ -30,23 +30,23 @@ extension StrongReplica {
                 bytes += size
             }
         }
-        if !calls.isEmpty { submit(calls, callers) }
+        if !calls.isEmpty { submitToLeader(calls, from: callers) }
         guard !readers.isEmpty else { return }
         lastRead += 1
         reading[lastRead] = readers
-        core?.read(lastRead)
+        core?.queueLinearizableRead(lastRead)
     }
 
-    private mutating func submit(_ calls: [ForwardedCalls], _ callers: [ClientID]) {
-        let request = GroupRequest(seen: appliedIndex, calls: calls).encoded()
-        if let number = core?.submit(request) { asked[number] = callers }
+    private mutating func submitToLeader(_ calls: [ForwardedCalls], from callers: [ClientID]) {
+        let request = RaftLeaderRequest(seen: appliedIndex, calls: calls).encoded()
+        if let number = core?.submitRequest(request) { asked[number] = callers }
     }
 
     /// Delivers the answers to a request whose changes are committed and applied to the keyspace.
-    mutating func deliverAnswers(_ number: UInt64, _ answer: [UInt8], at now: Now) {
+    mutating func deliverAnswers(forRequest number: UInt64, _ answer: [UInt8], at now: Now) {
         if number == endsKeys { endsKeys = nil }
         guard let callers = asked.removeValue(forKey: number) else { return }
-        let answers = (try? GroupRequest.decodeAnswers(answer)) ?? []
+        let answers = (try? RaftLeaderRequest.decodeAnswers(answer)) ?? []
         let time = clock.groupTime(now)
         for (offset, caller) in callers.enumerated() {
             // For a missing answer, substitute one without replies, which the server treats as an error.
@@ -71,42 +71,44 @@ extension StrongReplica {
     // MARK: Running requests on the leader
 
     /// Runs a request on the keyspace and proposes its result, or queues it while a snapshot or reload is pending.
-    mutating func execute(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
+    mutating func runOrQueueRequest(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         // Skip the request if this replica has lost the leadership, because it couldn't replicate the result.
         guard core?.isLeader == true else { return }
         guard !isSaveWanted, !isSnapshotWanted, !hasDiverged, waiting.isEmpty else {
             return waiting.append((tag, payload))
         }
-        run(tag, payload, at: now)
+        runRequest(tag, payload, at: now)
     }
 
-    mutating func run(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
+    mutating func runRequest(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         let time = clock.groupTime(now)
         clock.synchronize(time.wall, at: now)
         // Set `appliedIndex` to the new entry's index now, because clients that are served meanwhile see its changes.
         appliedIndex = (core?.lastPosition.index ?? appliedIndex) + 1
         server.keyspace.large.isUnderstood = allMembersReadSummaries
         var answers: [ForwardedCallsReply] = []
-        updatePeerRequirements()
-        if let request = try? GroupRequest(encoded: payload) {
+        updatePeerCapabilities()
+        if let request = try? RaftLeaderRequest(encoded: payload) {
             // Find the keys changed since the sender's last applied entry. Nil means unknown, which fails every transaction with
             // a WATCH.
-            let changed = request.hasWatchedKeys ? core?.keys(changedBehind: request.seen) : []
+            let changed = request.hasWatchedKeys ? core?.keys(changedAfter: request.seen) : []
             for asked in request.calls {
                 answers.append(
-                    server.execute(asked, now: time) { keys in
+                    server.executeForwardedCalls(asked, now: time) { keys in
                         changed.map { changed in keys.contains { changed.contains($0) } } ?? true
                     })
             }
             if request.calls.isEmpty { server.expireKeysAsLeader(now: time) }
         }
-        propose(tag, answers, at: time.wall)
+        proposeRequestResult(tag, answers, at: time.wall)
     }
 
-    private mutating func propose(_ tag: RaftRequestID, _ answers: [ForwardedCallsReply], at time: WallTime) {
-        recordSummaryIndex(in: server.keyspace.mutations, at: appliedIndex)
-        let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
-        var answer = GroupRequest.encoded(answers)
+    private mutating func proposeRequestResult(
+        _ tag: RaftRequestID, _ answers: [ForwardedCallsReply], at time: WallTime
+    ) {
+        recordLargeChangeIndex(in: server.keyspace.mutations, at: appliedIndex)
+        let changes = TimedMutationBatch(time: time, mutations: server.takeMutations()).encoded()
+        var answer = RaftLeaderRequest.encodeAnswers(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
             // The oversized changes were applied locally but can't be replicated, so the keyspace must be reloaded.
             hasDiverged = true
@@ -118,11 +120,11 @@ extension StrongReplica {
                     database: answer.database, replies: answer.replies.map { _ in Array("-\(text)\r\n".utf8) }
                 )
             }
-            answer = GroupRequest.encoded(refusals)
-            core?.propose(tag, changes: [], answer: answer)
+            answer = RaftLeaderRequest.encodeAnswers(refusals)
+            core?.proposeEntry(tag, changes: [], answer: answer)
             return
         }
-        core?.propose(tag, changes: changes, answer: answer)
+        core?.proposeEntry(tag, changes: changes, answer: answer)
     }
 
     // MARK: Key expiry
@@ -130,8 +132,8 @@ extension StrongReplica {
     /// Submits a request that removes expired keys, if this replica is the leader and a key is due.
     mutating func expireKeysIfDue(at now: Now) {
         guard endsKeys == nil, let time = nextExpiryDeadline(at: now), time <= now.monotonic else { return }
-        let request = GroupRequest(seen: appliedIndex, calls: []).encoded()
-        endsKeys = core?.submit(request)
+        let request = RaftLeaderRequest(seen: appliedIndex, calls: []).encoded()
+        endsKeys = core?.submitRequest(request)
     }
 
     mutating func nextExpiryDeadline(at now: Now) -> MonotonicTime? {
@@ -155,12 +157,12 @@ extension ForwardedCalls.Call {
 
 extension RaftCore {
     /// Returns the keys changed by the entries after `index`, or nil if they can't be determined or all keys have changed.
-    func keys(changedBehind index: UInt64) -> Set<ByteString>? {
+    func keys(changedAfter index: UInt64) -> Set<ByteString>? {
         guard term(at: index) != nil || index == 0 else { return nil }
         var keys: Set<ByteString> = []
         for entry in entries(after: index) {
             guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
-            guard let changes = try? GroupChanges(encoded: bytes) else { return nil }
+            guard let changes = try? TimedMutationBatch(encoded: bytes) else { return nil }
             for mutation in changes.mutations where !mutation.changesConsumerGroup {
                 guard let key = mutation.key else { return nil }
                 keys.insert(key)

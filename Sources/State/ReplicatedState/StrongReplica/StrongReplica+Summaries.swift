@@ -5,7 +5,7 @@
 // joins later receives a snapshot instead of the log up to the last such entry.
 import Primitives
 
-struct ChangeSummarySupport {
+struct LargeChangeCompatibility {
     /// The replicas whose last hello announced that they can decode change summaries.
     var readers: Set<RaftNodeID> = []
     /// The index of the last entry with a summary, and the last entry covered by the newest snapshot since startup.
@@ -15,7 +15,7 @@ struct ChangeSummarySupport {
 }
 
 extension StrongReplica {
-    package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
+    package mutating func takeBackgroundJobs() -> [BackgroundJob] { server.keyspace.large.takePendingJobs() }
 
     var allMembersReadSummaries: Bool {
         guard server.keyspace.large.isEnabled, let core else { return false }
@@ -23,7 +23,7 @@ extension StrongReplica {
     }
 
     /// Records `index` as the last entry with a summary, if its `mutations` include a large change.
-    mutating func recordSummaryIndex(in mutations: [Mutation], at index: UInt64) {
+    mutating func recordLargeChangeIndex(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index
             return
@@ -32,14 +32,14 @@ extension StrongReplica {
 
     /// Returns whether a message must be withheld because its receiver may be unable to decode the entries. If so, requests a
     /// snapshot or compacts the log past those entries, so that the receiver is sent the snapshot instead.
-    mutating func withholdIfUnreadable(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
+    mutating func withholdIfPeerCannotDecode(_ message: RaftMessage, to node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),
             peers.contains(where: { $0.node == node })
         else { return false }
         summaries.last = min(summaries.last, appliedIndex)
         if summaries.saved >= summaries.last {
-            core?.compact(through: summaries.last, keepsEntries: false)
+            core?.compactLog(through: summaries.last, keepsEntries: false)
         } else if !summaries.isSaving {
             summaries.isSaving = true
             isSaveWanted = true

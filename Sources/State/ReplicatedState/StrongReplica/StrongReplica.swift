@@ -7,7 +7,7 @@
 //                       ▲                        │    │
 //                       └── committed changes ───┘    └── records ──▶ RaftStorage ──▶ disk
 //
-//   The I/O shell passes in events and performs the effects, and calls `endTurn` after each turn of its loop. The clients'
+//   The I/O shell passes in events and performs the effects, and calls `endEventLoopTurn` after each turn of its loop. The clients'
 //   commands of one turn go to the leader as one request (`StateServer+Group.swift` decides which commands). The leader runs it
 //   immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once that entry is
 //   committed. Reads run locally, after the leader has confirmed a read index.
@@ -15,7 +15,7 @@
 //   **There is only one keyspace.** `appliedIndex` is the last entry applied to it. On a follower that entry is committed; the
 //   leader is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have
 //   run requests that the others never receive. If its log is truncated below `appliedIndex`, the keyspace is reloaded from disk
-//   (`beginReload`), and the replica is silent meanwhile.
+//   (`beginKeyspaceReload`), and the replica is silent meanwhile.
 //
 //   **Snapshots**, for the local disk and for other replicas, hold only committed state. So a leader briefly delays requests
 //   until all its entries are committed.
@@ -29,7 +29,7 @@ package struct StrongReplica {
         /// This replica's permanent name: the 16 random bytes stored in its directory.
         package var name: [UInt8]
         /// The group ID in the file headers. It is specific to the workload, and differs from the ID used under eventual consistency.
-        package var files: StateGroup
+        package var files: StateGroupID
         /// The ID of the group that this replica creates if its directory is empty. If nil, it waits to join an existing group.
         package var founds: UInt64?
         package var server: StateConfiguration
@@ -41,13 +41,13 @@ package struct StrongReplica {
         /// Whether this replica was started beside existing replicas, and so may run only briefly.
         package var isGuest = false
         /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
-        package var otherFiles: StateGroup?
+        package var otherFiles: StateGroupID?
         /// The workload's name as an argument of `mesh state`, and its directory, for messages to the user.
         package var workload = "NAME"
         package var directory = "the directory"
 
         package init(
-            name: [UInt8], files: StateGroup, founds: UInt64?, server: StateConfiguration, voters: Int,
+            name: [UInt8], files: StateGroupID, founds: UInt64?, server: StateConfiguration, voters: Int,
             seed: UInt64, segmentBytes: Int = Limits.stateSegmentBytes
         ) {
             self.name = name
@@ -79,19 +79,19 @@ package struct StrongReplica {
     var storage: RaftStorage
     var phase = Phase.opening
     let settings: Settings
-    var clock = GroupClock()
+    var clock = RaftGroupClock()
 
     /// The index of the last log entry applied to the keyspace.
     package internal(set) var appliedIndex: UInt64 {
         get { server.position }
         set { server.position = newValue }
     }
-    var peers: [StrongPeer] = []
+    var peers: [ConnectedRaftReplica] = []
     /// The clients of each submitted Raft request, in order, by request number.
     var asked: [UInt64: [ClientID]] = [:]
     var reading: [UInt64: [ClientID]] = [:]
     var lastRead: UInt64 = 0
-    var busyLeader: BusyLeader?
+    var busyLeader: BusyLeaderState?
     /// Requests that the leader has delayed until all of its entries are committed.
     var waiting: [(RaftRequestID, [UInt8])] = []
     /// The number of the pending request that expires keys.
@@ -105,7 +105,7 @@ package struct StrongReplica {
     /// The classes of keyspace events that this replica last announced to its peers.
     var announcedEvents: KeyEventClasses = []
     var installing: RaftSnapshot?
-    var summaries = ChangeSummarySupport()
+    var summaries = LargeChangeCompatibility()
     var isSaveWanted = false
     var isSnapshotWanted = false
     /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
@@ -116,7 +116,7 @@ package struct StrongReplica {
     var isClosed = false
     var jobs = 0
     /// Raft records and reads that were deferred while the log was being reloaded.
-    var lateRecords: [RaftRecord] = []
+    var lateRecords: [RaftDiskRecord] = []
     var lateReads: [UInt64] = []
     /// `trouble` is the group's last reported problem. `suspicion` is the latest diagnosis, first seen at `suspectedAt`.
     /// `toldTrouble` is the kind of problem last shown to the user.
@@ -128,19 +128,19 @@ package struct StrongReplica {
     /// Whether this replica's disk was rolled back, so that peers have seen a later incarnation than the disk records.
     var isOutdated = false
     /// The keepalive that another thread sends while this replica's thread is busy. The next two properties show when to rebuild it.
-    var pulse: GroupKeepalive?
+    var pulse: RaftKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
-    var pulseGiven: ((GroupKeepalive?) -> Void)?
+    var pulseGiven: ((RaftKeepalive?) -> Void)?
     /// The time of the last turn, and whether that turn skipped the peer timeouts because it was late.
     var lastTurn: MonotonicTime?
     var wasLate = false
     var effects: [Effect] = []
-    let published = PublishedMessages()
+    let published = PublishedMessageQueue()
     let facts = RaftGroupStatistics()
     /// Whether a turn has passed since the statistics in `facts` were collected.
     var areFactsOld = true
-    var hooks: StateHooks
+    var hooks: StateServerHooks
 
     package init(_ settings: Settings, at now: Now) {
         self.settings = settings
@@ -151,7 +151,7 @@ package struct StrongReplica {
         configuration.keyspace.requestBytesMaximum = Limits.groupRequestBytesMaximum
         server = StateServer(configuration: configuration, seed: settings.seed, now: now)
         storage = RaftStorage(group: settings.files, segmentBytes: settings.segmentBytes)
-        hooks = facts.hooks(published)
+        hooks = facts.makeServerHooks(published)
         server.setHooks(hooks)
     }
 
@@ -170,53 +170,53 @@ package struct StrongReplica {
     /// Starts reading the log. A `ready` or `failed` effect follows.
     package mutating func open(at now: Now, effects out: inout [Effect]) {
         withStorage(at: now) { storage, found in storage.open(&found) }
-        drainEffects(&out)
+        drainEffects(into: &out)
     }
 
     /// Closes the log cleanly. A `closed` effect follows.
     package mutating func close(at now: Now, effects out: inout [Effect]) {
         phase = .closing
         withStorage(at: now) { storage, found in storage.close(at: now.monotonic, &found) }
-        drainEffects(&out)
+        drainEffects(into: &out)
     }
 
-    package mutating func handle(_ outcome: DiskOutcome, at now: Now, effects out: inout [Effect]) {
+    package mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects out: inout [Effect]) {
         jobs -= 1
         withStorage(at: now) { storage, found in storage.handle(outcome, at: now.monotonic, &found) }
         reopenLogIfClosed(at: now)
         if isServing { processRaftEffects(at: now) }
-        drainEffects(&out)
+        drainEffects(into: &out)
     }
 
     // MARK: Timers and event loop turns
 
     /// Runs due timers, and submits the clients' requests to the group.
-    package mutating func endTurn(at now: Now, effects out: inout [Effect]) {
+    package mutating func endEventLoopTurn(at now: Now, effects out: inout [Effect]) {
         if isServing {
-            server.advance(to: clock.groupTime(now))
-            let hasHeard = mayCheckPeerTimeouts(at: now)
+            server.runDueWork(at: clock.groupTime(now))
+            let hasHeard = shouldCheckPeerTimeouts(at: now)
             if let deadline = core?.nextDeadline, deadline <= now.monotonic, hasHeard {
                 core?.handleDeadline(at: now.monotonic)
                 addNewLearners(at: now)
             }
             // Check the group in every turn rather than at Raft's deadline, which a follower postpones with each heartbeat.
             checkGroupHealth(at: now)
-            announceEventsIfChanged()
+            announceKeyEventsIfChanged()
             submitClientRequests(at: now)
             expireKeysIfDue(at: now)
             releaseDepartingReplicas(at: now)
             forwardPublishedMessages()
             processRaftEffects(at: now)
             areFactsOld = true
-            for notice in server.takeNotices() { effects.append(.log(.warning, notice)) }
+            for notice in server.takeLogMessages() { effects.append(.log(.warning, notice)) }
             server.queuedBytes = core?.log.byteCount ?? 0
         }
         if let deadline = storage.nextDeadline, deadline <= now.monotonic {
             withStorage(at: now) { storage, found in storage.handleDeadline(at: now.monotonic, &found) }
         }
         withStorage(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
-        sendMessages(at: now)
-        drainEffects(&out)
+        flushOutgoingMessages(at: now)
+        drainEffects(into: &out)
     }
 
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? {
@@ -224,11 +224,11 @@ package struct StrongReplica {
         var next = MonotonicTime?.earlier(server.nextDeadline, core?.nextDeadline)
         next = .earlier(next, storage.nextDeadline)
         if core?.leader == nil || trouble != nil { next = .earlier(next, nextCheck) }
-        next = .earlier(next, nextBusyDeadline(at: now))
+        next = .earlier(next, nextBusyLeaderDeadline(at: now))
         return .earlier(next, nextExpiryDeadline(at: now))
     }
 
-    mutating func drainEffects(_ out: inout [Effect]) {
+    mutating func drainEffects(into out: inout [Effect]) {
         out += effects
         effects.removeAll(keepingCapacity: true)
     }
@@ -237,15 +237,15 @@ package struct StrongReplica {
     mutating func processRaftEffects(at now: Now) {
         var isGoing = true
         while isGoing, isServing {
-            core?.flush(at: now.monotonic)
-            publishKeepalive(at: now)
+            core?.flushOutgoingMessages(at: now.monotonic)
+            updateKeepalive(at: now)
             let given = core?.takeEffects() ?? []
-            for effect in given { handleEffect(effect, at: now) }
+            for effect in given { handleRaftEffect(effect, at: now) }
             server.committed = core?.commitIndex ?? 0
             isGoing = !given.isEmpty
-            if hasDiverged, prepareForReload(at: now) { return beginReload(at: now) }
+            if hasDiverged, prepareForKeyspaceReload(at: now) { return beginKeyspaceReload(at: now) }
             withStorage(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
-            if makeSnapshots(at: now) { isGoing = true }
+            if createPendingSnapshots(at: now) { isGoing = true }
         }
     }
 }

@@ -45,8 +45,8 @@ struct StateChannelMutationTests {
         configuration.memory = .max
         configuration.replicas = 5
         let settings = StateProcessSettings(
-            workload: "a/b", path: "/data", replica: [9], group: try #require(StateGroup([UInt8](0..<16))),
-            otherGroup: try #require(StateGroup([UInt8](16..<32))), configuration: configuration,
+            workload: "a/b", path: "/data", replica: [9], group: try #require(StateGroupID([UInt8](0..<16))),
+            otherGroup: try #require(StateGroupID([UInt8](16..<32))), configuration: configuration,
             address: "here",
             isStrong: true, founds: 7, isGuest: false, isWitness: true)
         let large = [UInt8](repeating: 7, count: Limits.channelMessageBytesMaximum)

@@ -11,7 +11,7 @@ import Transport
 /// The log on real files.
 @Suite("The state's directory on a disk")
 struct StateDiskTests {
-    private static let group = StateGroup([UInt8](repeating: 7, count: 16))!
+    private static let group = StateGroupID([UInt8](repeating: 7, count: 16))!
 
     private func withDirectory(_ body: (String) throws -> Void) throws {
         let directory = "/tmp/mesh-state-\(getpid())-\(UInt32.random(in: 0 ... .max))"
@@ -75,7 +75,7 @@ struct StateDiskTests {
             #expect(try directory.perform(.read(file: "a", offset: 6, count: 9)) == .bytes([]))
             #expect(try directory.perform(.preallocate(file: "b", size: 10_000)) == .done)
             #expect(try directory.perform(.preallocate(file: "b", size: 5_000)) == .done)
-            let files = [DiskFile(name: "a", size: 6), DiskFile(name: "b", size: 10_000)]
+            let files = [DiskFileInfo(name: "a", size: 6), DiskFileInfo(name: "b", size: 10_000)]
             #expect(try directory.perform(.list) == .files(files))
             #expect(try directory.perform(.sync(file: "a")) == .done)
             #expect(throws: DiskFailure.self) { try directory.perform(.sync(file: "c")) }
@@ -145,8 +145,8 @@ struct StateDiskTests {
             }
             #expect(owner.isFull && taken > 0 && owner.durable == taken)
             #expect(
-                owner.log.rejectionReason(of: 1) == .full
-                    && owner.log.rejectionReason(of: 1, isReserved: true) == nil)
+                owner.log.rejectionReason(forPayloadSize: 1) == .full
+                    && owner.log.rejectionReason(forPayloadSize: 1, isReserved: true) == nil)
             let isTaken = owner.append([1])
             #expect(!isTaken)
             unlink(path + "/filler")
@@ -174,16 +174,16 @@ private struct DiskOwner {
     /// Outcomes on their way from the disk's thread.
     final class Mailbox: @unchecked Sendable {
         private let lock = NSCondition()
-        private var outcomes: [DiskOutcome] = []
+        private var outcomes: [DiskJobOutcome] = []
 
-        func put(_ outcome: DiskOutcome) {
+        func put(_ outcome: DiskJobOutcome) {
             lock.lock()
             outcomes.append(outcome)
             lock.signal()
             lock.unlock()
         }
 
-        func take() -> DiskOutcome? {
+        func take() -> DiskJobOutcome? {
             lock.lock()
             defer { lock.unlock() }
             let deadline = Date(timeIntervalSinceNow: 60)
@@ -205,7 +205,7 @@ private struct DiskOwner {
         let mailbox = mailbox
         disk = try StateDiskThread(directory: StateDirectory(path: path)) { outcome, _ in mailbox.put(outcome)
         }
-        let group = StateGroup([UInt8](repeating: 7, count: 16))!
+        let group = StateGroupID([UInt8](repeating: 7, count: 16))!
         log = StateLog(configuration: StateLogConfiguration(group: group, segmentBytes: segmentBytes))
     }
 

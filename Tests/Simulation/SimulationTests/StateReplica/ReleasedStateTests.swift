@@ -8,7 +8,7 @@ import Testing
 @Suite("The state of a released version")
 struct ReleasedStateTests {
     private static func replica(_ index: Int) throws -> SimulatedReplica {
-        let group = try #require(StateGroup(bytes(ofHex: ReleasedState.group)))
+        let group = try #require(StateGroupID(bytes(ofHex: ReleasedState.group)))
         let replica = SimulatedReplica(UInt8(index + 1), group: group)
         replica.settings.name = bytes(ofHex: ReleasedState.names[index])
         replica.disk = SimulatedDisk()

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("A replica of a state, with its log")
 struct ReplicaLifeTests {
-    static let group = StateGroup([UInt8](repeating: 7, count: 16))!
+    static let group = StateGroupID([UInt8](repeating: 7, count: 16))!
 
     private func replica(
         _ number: UInt8 = 1, _ fsync: StateLogConfiguration.FsyncPolicy = .always

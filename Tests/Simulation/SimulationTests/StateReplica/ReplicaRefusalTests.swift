@@ -50,13 +50,15 @@ struct ReplicaRefusalTests {
         let peers = [1, 2].map { InstanceID([UInt8](repeating: $0, count: 16))! }
         let time = MonotonicTime(nanoseconds: 0)
         let malformed = GossipRefusal.malformed(.truncated(at: 1))
-        #expect(notes.record(malformed, of: peers[0], at: time) == 0)
-        #expect(notes.record(.malformed(.truncated(at: 2)), of: peers[0], at: time) == nil)
-        #expect(notes.record(.unknownPeer, of: peers[0], at: time) == 0)
-        #expect(notes.record(malformed, of: peers[1], at: time) == 0)
+        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[0], at: time) == 0)
+        #expect(notes.suppressedCountIfLoggable(.malformed(.truncated(at: 2)), of: peers[0], at: time) == nil)
+        #expect(notes.suppressedCountIfLoggable(.unknownPeer, of: peers[0], at: time) == 0)
+        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[1], at: time) == 0)
         let before = MonotonicTime(nanoseconds: Limits.refusalLogInterval.nanoseconds - 1)
-        #expect(notes.record(malformed, of: peers[0], at: before) == nil)
-        #expect(notes.record(malformed, of: peers[0], at: time + Limits.refusalLogInterval) == 2)
+        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[0], at: before) == nil)
+        #expect(
+            notes.suppressedCountIfLoggable(malformed, of: peers[0], at: time + Limits.refusalLogInterval)
+                == 2)
     }
 
     @Test("a replica that was forgotten learns of it, in its log and in INFO")

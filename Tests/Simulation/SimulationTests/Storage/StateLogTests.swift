@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The state's log")
 struct StateLogTests {
-    static let group = StateGroup([UInt8](repeating: 7, count: 16))!
+    static let group = StateGroupID([UInt8](repeating: 7, count: 16))!
 
     static func configuration(
         _ fsync: StateLogConfiguration.FsyncPolicy = .always,
@@ -138,7 +138,7 @@ struct StateLogTests {
     @Test("records that wait for a slow disk are refused past the limit, and taken again after it")
     func backlog() {
         var log = Self.opened()
-        let payload = [UInt8](repeating: 1, count: (4 << 20) - StateFrame.headBytes)
+        let payload = [UInt8](repeating: 1, count: (4 << 20) - StateFileFrame.headBytes)
         let count = Limits.stateUnwrittenBytesMaximum / (4 << 20)
         for _ in 0..<count {
             let sequence = log.append(payload)
@@ -174,7 +174,8 @@ struct StateLogTests {
         let begun = [log.beginSnapshot(), log.beginSnapshot()]
         #expect(begun == [0, nil])
         let chunk = [UInt8](repeating: 1, count: Limits.stateChunkBytesMaximum)
-        let frames = Limits.stateSnapshotUnwrittenBytesMaximum / StateFrame.encodedBytes(payload: chunk.count)
+        let frames =
+            Limits.stateSnapshotUnwrittenBytesMaximum / StateFileFrame.encodedSize(payloadSize: chunk.count)
         for _ in 0...frames {
             let isTaken = log.appendSnapshot(chunk)
             #expect(isTaken)
@@ -190,7 +191,7 @@ struct StateLogTests {
     func foreignGroup() {
         var log = Self.opened()
         write(1, &log)
-        let other = StateGroup([UInt8](repeating: 8, count: 16))!
+        let other = StateGroupID([UInt8](repeating: 8, count: 16))!
         log.configuration = StateLogConfiguration(group: other)
         log.restart()
         log.settle()
@@ -231,10 +232,10 @@ struct StateLogTests {
             all += effects
             var next: [StateLogEffect] = []
             for case .perform(let job) in effects {
-                var answers: [DiskAnswer] = []
+                var answers: [DiskOperationResult] = []
                 for operation in job.operations { answers.append(try disk.perform(operation)) }
                 log.handle(
-                    DiskOutcome(job: job.id, answers: answers), at: MonotonicTime(nanoseconds: 0),
+                    DiskJobOutcome(job: job.id, answers: answers), at: MonotonicTime(nanoseconds: 0),
                     effects: &next)
             }
             effects = next

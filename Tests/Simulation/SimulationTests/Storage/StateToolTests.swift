@@ -16,8 +16,8 @@ struct StateToolTests {
         return log
     }
 
-    private static func report(_ log: SimulatedLog) throws -> StateReport {
-        try StateVerifier.report { operation throws(DiskFailure) in
+    private static func report(_ log: SimulatedLog) throws -> StateVerificationReport {
+        try StateDirectoryVerifier.verifyDirectory { operation throws(DiskFailure) in
             var disk = log.disk
             return try disk.perform(operation)
         }
@@ -67,12 +67,12 @@ struct StateToolTests {
         writer.append(chunk: [UInt8](repeating: 9, count: Limits.stateChunkBytesMaximum))
         writer.append(record: [4], type: 1, sequence: 77)
         writer.append(record: [5], type: 2, sequence: 78)
-        writer.end()
+        writer.appendEndFrame()
         var reader = StateExportReader()
-        reader.add(writer.takeBytes())
+        reader.appendInput(writer.takeBytes())
         var items: [StateExportReader.Item] = []
         while let item = try reader.next() { items.append(item) }
-        try reader.finish()
+        try reader.verifyComplete()
         #expect(items.count == 6 && items.first == .group(StateLogTests.group) && items.last == .end)
         #expect(items[1] == .chunk([1, 2, 3]) && items[3] == .record(type: 1, payload: [4]))
     }
@@ -83,14 +83,14 @@ struct StateToolTests {
         writer.append(chunk: [1, 2, 3])
         writer.append(record: [4], type: 1, sequence: 1)
         writer.append(record: [4], type: 1, sequence: 2)
-        writer.end()
+        writer.appendEndFrame()
         let bytes = writer.takeBytes()
         func isWhole(_ bytes: [UInt8]) -> Bool {
             var reader = StateExportReader()
-            reader.add(bytes)
+            reader.appendInput(bytes)
             do {
                 while try reader.next() != nil {}
-                try reader.finish()
+                try reader.verifyComplete()
                 return true
             } catch { return false }
         }
@@ -114,7 +114,7 @@ struct StateToolTests {
             var writer = StateExportWriter(group: StateLogTests.group)
             writer.append(chunk: [UInt8](repeating: 0, count: count))
             var reader = StateExportReader()
-            reader.add(writer.takeBytes())
+            reader.appendInput(writer.takeBytes())
             _ = try? reader.next()
             #expect(((try? reader.next()) != nil) == isTaken)
         }

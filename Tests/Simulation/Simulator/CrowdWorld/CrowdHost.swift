@@ -35,7 +35,7 @@ final class CrowdHost {
         name = "h\(number)"
         self.isGuarded = isGuarded
         placer = HostPlacer(host: name, begun: 1)
-        replica = SimulatedReplica(UInt8(number + 1), group: StateGroup([UInt8](repeating: 7, count: 16))!)
+        replica = SimulatedReplica(UInt8(number + 1), group: StateGroupID([UInt8](repeating: 7, count: 16))!)
         replica.absentLogBytesMaximum = 0
         replica.change { if isGuarded { $0.enableMessageRouting() } else { $0.gossip.fewPeers = .max } }
         replica.settle()

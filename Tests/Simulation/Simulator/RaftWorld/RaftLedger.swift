@@ -57,7 +57,7 @@ final class RaftLedger {
         }
     }
 
-    func see(_ record: RaftRecord, of replica: SimulatedRaft) {
+    func see(_ record: RaftDiskRecord, of replica: SimulatedRaft) {
         guard case .entry(let index, let entry) = record else { return }
         let previous = replica.core?.term(at: index - 1)
         let key = TermKey(term: entry.term, number: index)

@@ -36,7 +36,7 @@ extension RaftWorld {
             lastRead += 1
             clients[index].waiting = .read(lastRead)
             clients[index].operation = history.call(register, .read(0))
-            touch(replica.index) { $0.turn(at: $1) { core, _ in core.read(lastRead) } }
+            touch(replica.index) { $0.turn(at: $1) { core, _ in core.queueLinearizableRead(lastRead) } }
         } else {
             lastValue += 1
             let from = kind < 8 ? nil : clients[index].seen[register]
@@ -45,7 +45,7 @@ extension RaftWorld {
             clients[index].operation = history.call(register, action)
             let request = Registers.request(register, from: from, to: lastValue)
             touch(replica.index) {
-                $0.turn(at: $1) { core, _ in clients[index].waiting = .request(core.submit(request)) }
+                $0.turn(at: $1) { core, _ in clients[index].waiting = .request(core.submitRequest(request)) }
             }
         }
         queue.add(.timeout(index, operation: clients[index].operation), at: after(RaftWorld.timeout))

@@ -99,7 +99,7 @@ extension RaftWorld {
         let learners = members.learners + spares.map(\.configuration.id)
         touch(leader.index) {
             $0.turn(at: $1) { core, now in
-                guard core.change(voters: voters, learners: learners, at: now) else { return }
+                guard core.changeMembership(voters: voters, learners: learners, at: now) else { return }
                 for id in members.voters where !voters.contains(id) { retired.insert(Int(id.number) - 1) }
             }
         }

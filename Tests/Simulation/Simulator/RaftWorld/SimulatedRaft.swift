@@ -12,7 +12,7 @@ final class SimulatedRaft {
 
     let index: Int
     let configuration: RaftConfiguration
-    let mutant: RaftMutant
+    let mutant: RaftTestDefect
     var clock: SimulatedClock
     var disk = SimulatedDisk()
     private(set) var queue = SimulatedDiskQueue()
@@ -41,10 +41,10 @@ final class SimulatedRaft {
     var outputs: [Output] = []
     unowned let ledger: RaftLedger
 
-    private static let group = StateGroup([UInt8](repeating: 9, count: 16))!
+    private static let group = StateGroupID([UInt8](repeating: 9, count: 16))!
 
     init(
-        _ index: Int, isWitness: Bool, members: RaftMembership?, ledger: RaftLedger, mutant: RaftMutant,
+        _ index: Int, isWitness: Bool, members: RaftMembership?, ledger: RaftLedger, mutant: RaftTestDefect,
         isSparing: Bool
     ) {
         self.index = index
@@ -141,7 +141,7 @@ final class SimulatedRaft {
     private func run(at now: MonotonicTime) {
         var isGoing = true
         while isGoing, !isClosing {
-            core?.flush(at: now)
+            core?.flushOutgoingMessages(at: now)
             var isSnapshotWanted = false
             var effects: [RaftStorage.Effect] = []
             let given = core?.takeEffects() ?? []
@@ -160,7 +160,7 @@ final class SimulatedRaft {
             if !isGoing, isSaveWanted, let core {
                 isSaveWanted = false
                 isGoing = true
-                storage.save(core.persistentState(state: registers.bytes))
+                storage.beginSavingSnapshot(core.persistentState(applicationState: registers.bytes))
             }
         }
     }
@@ -186,7 +186,7 @@ final class SimulatedRaft {
         case .execute(let tag, let request):
             guard let (changes, answer) = tip?.run(request) else { return }
             tip?.apply(changes)
-            core?.propose(tag, changes: changes, answer: answer)
+            core?.proposeEntry(tag, changes: changes, answer: answer)
         case .answered(let number, let answer): outputs.append(.answered(number, answer))
         case .readable(let ids): outputs.append(.readable(ids))
         case .install(let snapshot):
@@ -205,9 +205,9 @@ final class SimulatedRaft {
             case .opened(let persistentState, let records): open(persistentState, records, at: now)
             case .refused(let reason): ledger.report("replica \(index) doesn't open its log: \(reason)")
             case .gapped: ledger.report("replica \(index) can't read its log")
-            case .persisted(let through): core?.handlePersisted(through: through, at: now)
+            case .persisted(let through): core?.handlePersisted(throughRecord: through, at: now)
             case .saveWanted: isSaveWanted = true
-            case .saved(let through): core?.compact(through: through)
+            case .saved(let through): core?.compactLog(through: through)
             case .installed:
                 guard let snapshot = installing else { return }
                 installing = nil
@@ -222,7 +222,7 @@ final class SimulatedRaft {
         }
     }
 
-    private func open(_ persistentState: PersistentState, _ records: UInt64, at now: MonotonicTime) {
+    private func open(_ persistentState: RaftPersistentState, _ records: UInt64, at now: MonotonicTime) {
         registers = Registers(persistentState.snapshot.state)
         applied = persistentState.snapshot.lastIncluded.index
         var core = RaftCore(

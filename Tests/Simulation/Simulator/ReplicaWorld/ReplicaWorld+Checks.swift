@@ -75,7 +75,7 @@ extension ReplicaWorld {
         var copy = StateServer(
             configuration: machine.replica.settings.server, seed: 1, now: machine.replica.now)
         copy.apply(shown, now: machine.replica.now)
-        if copy.keyspace.digest() != machine.replica.keyspaceDigest {
+        if copy.keyspace.hexDigestOfAllData() != machine.replica.keyspaceDigest {
             violate("shown wrong: replica \(machine.index) has something else for its clients than its store")
         }
         if let mistake = ledger.mistake(ReplicaLedger.View(shown), of: machine.index) { violate(mistake) }

@@ -92,7 +92,7 @@ package final class ReplicaWorld {
         self.scenario = scenario
         self.defect = defect
         let count = scenario.machines.count
-        let group = StateGroup([UInt8](repeating: 7, count: 16))!
+        let group = StateGroupID([UInt8](repeating: 7, count: 16))!
         machines = scenario.machines.enumerated().map { SimulatedMachine($0, $1, of: count, group: group) }
         routes = (0..<count * count).map { SeededRandom(seed: scenario.seed &* 1_000 &+ UInt64($0)) }
         laterRandom = SeededRandom(seed: scenario.seed ^ 0x5EED)

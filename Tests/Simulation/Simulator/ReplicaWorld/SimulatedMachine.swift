@@ -42,7 +42,7 @@ final class SimulatedMachine {
     var oldDisk: SimulatedDisk?
     var refusals = 0
 
-    init(_ index: Int, _ setting: ReplicaScenario.Machine, of count: Int, group: StateGroup) {
+    init(_ index: Int, _ setting: ReplicaScenario.Machine, of count: Int, group: StateGroupID) {
         self.index = index
         self.setting = setting
         sessions = Array(repeating: 0, count: count)

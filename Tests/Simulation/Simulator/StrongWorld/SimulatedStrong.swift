@@ -22,7 +22,7 @@ final class SimulatedStrong {
     /// A command runs until this time. Meanwhile the replica handles nothing, and only its prepared heartbeats are sent.
     var worksUntil = MonotonicTime(nanoseconds: 0)
     var worksSince = MonotonicTime(nanoseconds: 0)
-    private var pulse: GroupKeepalive?
+    private var pulse: RaftKeepalive?
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
     private(set) var leaderships = 0
@@ -33,7 +33,7 @@ final class SimulatedStrong {
 
     init(_ index: Int, voters: Int, isWitness: Bool) {
         self.index = index
-        let group = StateGroup([UInt8](repeating: 9, count: 16))!
+        let group = StateGroupID([UInt8](repeating: 9, count: 16))!
         var settings = StrongReplica.Settings(
             name: [UInt8](repeating: UInt8(index + 1), count: 16), files: group,
             founds: index == 0 ? 77 : nil,
@@ -54,7 +54,7 @@ final class SimulatedStrong {
         InstanceID(
             [UInt8](repeating: UInt8(index), count: 8) + Array(repeating: UInt8(incarnation & 255), count: 8))!
     }
-    var digest: [UInt8] { replica?.server.keyspace.digest() ?? [] }
+    var digest: [UInt8] { replica?.server.keyspace.hexDigestOfAllData() ?? [] }
     var isServing: Bool { replica?.isServing ?? false }
     var position: UInt64 { replica?.appliedIndex ?? 0 }
     var isLeading: Bool { replica?.core?.isLeader ?? false }
@@ -67,7 +67,7 @@ final class SimulatedStrong {
         let now = clock.now(at: time)
         replica = StrongReplica(settings, at: now)
         pulse = nil
-        replica!.registerKeepalive { [unowned self] in pulse = $0 }
+        replica!.setKeepaliveHandler { [unowned self] in pulse = $0 }
         failure = nil
         wakesAt = nil
         isDiskBusy = false
@@ -93,12 +93,12 @@ final class SimulatedStrong {
     func beat(at time: MonotonicTime) {
         guard isRunning, let pulse else { return }
         let since = clock.now(at: worksSince).monotonic
-        outbox += pulse.messages(at: clock.now(at: time).monotonic, busySince: since)
+        outbox += pulse.dueMessages(at: clock.now(at: time).monotonic, busySince: since)
     }
 
     /// Sends the notices that the shell sends while scripts run, or after them.
     func tellOfScripts(_ duration: MonotonicTime.Duration?) {
-        outbox += pulse?.notices(ofScripts: duration) ?? []
+        outbox += pulse?.busyNotices(scriptDuration: duration) ?? []
     }
 
     private func goesOn() -> Bool {
@@ -140,8 +140,8 @@ final class SimulatedStrong {
         let now = clock.now(at: time)
         var effects: [StrongReplica.Effect] = []
         input(&replica!, now, &effects)
-        replica!.endTurn(at: now, effects: &effects)
-        for job in replica!.takeJobs() { job.run() }
+        replica!.endEventLoopTurn(at: now, effects: &effects)
+        for job in replica!.takeBackgroundJobs() { job.run() }
         for effect in effects {
             guard goesOn() else { return }
             switch effect {

@@ -198,7 +198,7 @@ package final class StrongWorld {
         sessions[pair(one, other)] = lastSession
         for (index, peer) in [(one, other), (other, one)] {
             let instance = replicas[peer].instance
-            touch(index) { $0.turn(at: $1) { $0.replicaUp(instance, at: $1, effects: &$2) } }
+            touch(index) { $0.turn(at: $1) { $0.handleReplicaConnected(instance, at: $1, effects: &$2) } }
         }
     }
 
@@ -207,7 +207,7 @@ package final class StrongWorld {
         sessions[pair(one, other)] = 0
         for (index, peer) in [(one, other), (other, one)] where replicas[index].isRunning {
             let instance = replicas[peer].instance
-            touch(index) { $0.turn(at: $1) { $0.replicaDown(instance, at: $1, effects: &$2) } }
+            touch(index) { $0.turn(at: $1) { $0.handleReplicaDisconnected(instance, at: $1, effects: &$2) } }
         }
         queue.add(.up(one, other), at: after(30))
     }
@@ -299,7 +299,7 @@ package final class StrongWorld {
         loseClients(of: replica.index)
         for other in others {
             sessions[pair(replica.index, other)] = 0
-            touch(other) { $0.turn(at: $1) { $0.replicaDown(instance, at: $1, effects: &$2) } }
+            touch(other) { $0.turn(at: $1) { $0.handleReplicaDisconnected(instance, at: $1, effects: &$2) } }
         }
         queue.add(.start(replica.index), at: after(down))
     }

@@ -10,7 +10,7 @@ struct AccessTests {
     private let admin: ClientID
 
     init() {
-        var hooks = StateHooks()
+        var hooks = StateServerHooks()
         hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         admin = state.open()
@@ -62,7 +62,7 @@ struct AccessTests {
         for command in CommandTable.standard.numbered where command.group != .pubsub {
             #expect(command.keys.first == 0 || !command.specs.isEmpty, "\(command.name)")
         }
-        #expect(Set(AccessSelector.members.keys) == Set(AccessSelector.categories))
+        #expect(Set(ACLSelector.members.keys) == Set(ACLSelector.categories))
     }
 
     @Test("transactions, scripts and functions are held to the rules as they are when each command runs")
@@ -132,8 +132,8 @@ struct AccessTests {
         let client = state.open()
         state.call("acl setuser ann on", client)
         state.call("select 15", client)
-        let forged = ByteString(Array(Catalog.key(.user, "eve").bytes[2...]))
-        state.call(["set", forged, Catalog.encodeValue(AccessUser.unrestricted.rules)], client)
+        let forged = ByteString(Array(UserAndFunctionCatalog.entryKey(kind: .user, name: "eve").bytes[2...]))
+        state.call(["set", forged, UserAndFunctionCatalog.encodeValue(ACLUser.unrestricted.rules)], client)
         for (call, keys) in [("ping", 1), ("flushdb", 0), ("flushall", 0)] {
             state.call(call, client)
             other.apply(state.mutations())
@@ -154,23 +154,23 @@ struct AccessTests {
             ["select", "2"], ["llen", "k"],
         ]
         for _ in 0..<60 {
-            var user = AccessUser(stored: ["~*"])
+            var user = ACLUser(stored: ["~*"])
             var expected = calls.map { _ in false }
             for _ in 0..<8 {
                 let name = names[numbers.below(names.count)]
                 let allows = name == "select|1" || numbers.below(2) == 0
-                try user.apply([ByteString((allows ? "+" : "-") + name)])
+                try user.applyRules([ByteString((allows ? "+" : "-") + name)])
                 for (index, call) in calls.enumerated() {
-                    let command = try #require(CommandTable.standard.command(calledBy: call))
+                    let command = try #require(CommandTable.standard.command(forArguments: call))
                     let own = ["@all", call[0].text, call[0].text + "|" + call[1].text]
                     if (own + command.categories.split(separator: " ").map { "@" + $0 }).contains(name) {
                         expected[index] = allows
                     }
                 }
             }
-            for user in [user, AccessUser(stored: user.rules)] {
+            for user in [user, ACLUser(stored: user.rules)] {
                 let found = calls.map {
-                    user.denial(of: CommandTable.standard.command(calledBy: $0)!, $0) == nil
+                    user.denial(of: CommandTable.standard.command(forArguments: $0)!, $0) == nil
                 }
                 #expect(found == expected, "\(user.rules.joinedWithSpaces.text)")
             }
@@ -187,7 +187,9 @@ struct AccessTests {
             state.call("acl setuser bob ~" + String(repeating: "k", count: room + 1), admin).contains(
                 "cannot exceed"))
         state.apply(
-            (2..<Limits.stateUsersMaximum).map { .setString(Catalog.key(.user, ByteString("u\($0)")), "") })
+            (2..<Limits.stateUsersMaximum).map {
+                .setString(UserAndFunctionCatalog.entryKey(kind: .user, name: ByteString("u\($0)")), "")
+            })
         #expect(state.call("acl setuser last", admin) == "+OK")
         #expect(state.call("acl setuser more", admin).hasPrefix("-ERR too many users (limit 4096)"))
     }

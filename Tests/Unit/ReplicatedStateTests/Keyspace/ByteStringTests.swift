@@ -45,6 +45,6 @@ struct ByteStringTests {
     func layouts() {
         #expect(MemoryLayout<ByteString>.stride == 8)
         #expect(MemoryLayout<HashTable<Keyspace.Item>.Entry>.stride == 40)
-        #expect(MemoryLayout<HashTable<Entry>.Entry>.stride == 40)
+        #expect(MemoryLayout<HashTable<CRDTKeyEntry>.Entry>.stride == 40)
     }
 }

@@ -49,7 +49,7 @@ struct CommandTableTests {
         lines += [
             "## What is missing", "", "A call of one of these is answered with `ERR unknown command`.", "",
         ]
-        for (group, names) in MissingCommands.all {
+        for (group, names) in UnsupportedRedisCommands.all {
             let list = names.split(separator: " ").map { "`\($0.replacing("|", with: " "))`" }
             lines.append("- \(group): " + list.joined(separator: ", "))
         }
@@ -152,9 +152,9 @@ struct CommandTableTests {
 
     @Test("no command is both there and missing")
     func missing() {
-        for (_, names) in MissingCommands.all {
+        for (_, names) in UnsupportedRedisCommands.all {
             for name in names.split(separator: " ") where !name.contains("|") {
-                #expect(CommandTable.standard.command(ByteString(name)) == nil, "\(name)")
+                #expect(CommandTable.standard.topLevelCommand(named: ByteString(name)) == nil, "\(name)")
             }
         }
     }

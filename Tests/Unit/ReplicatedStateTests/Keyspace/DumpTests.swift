@@ -177,7 +177,7 @@ struct DumpTests {
                 bytes[position] = numbers.below(2) == 0 ? UInt8(numbers.below(256)) : bytes[position] ^ 0x80
             }
             if numbers.below(8) == 0 { bytes.removeSubrange(1..<1 + numbers.below(bytes.count - 10)) }
-            do throws(DumpPayload.BadData) {
+            do throws(DumpPayload.MalformedPayload) {
                 let value = try DumpPayload.decode(
                     ByteString(bytes), hash: hash, limits: KeyspaceSettings())
                 _ = DumpPayload.encode(value)

@@ -13,7 +13,7 @@ struct HyperLogLogTests {
         for (text, register, rank) in [
             ("a", 12_711, 2), ("12345678", 10_579, 3), ("0123456789abcdef!", 13_940, 1),
         ] {
-            let hash = Array(text.utf8).withUnsafeBytes(HyperLogLog.hash)
+            let hash = Array(text.utf8).withUnsafeBytes(HyperLogLog.murmurHash64A)
             #expect(Int(hash & 0x3FFF) == register && (hash >> 14).trailingZeroBitCount + 1 == rank)
         }
     }

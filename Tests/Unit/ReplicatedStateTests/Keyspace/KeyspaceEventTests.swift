@@ -232,8 +232,8 @@ struct KeyspaceEventTests {
     func limit(more: Int) {
         var keyspace = Keyspace(seed: 1)
         keyspace.settings.events = [.keyevent, .generic]
-        for _ in 0..<Limits.stateEventsMaximum + more { keyspace.notify(.generic, "del", "k") }
-        #expect(keyspace.takeEvents().count == Limits.stateEventsMaximum)
-        #expect(keyspace.takeEvents().isEmpty)
+        for _ in 0..<Limits.stateEventsMaximum + more { keyspace.notifyKeyEvent(.generic, "del", "k") }
+        #expect(keyspace.takeKeyEvents().count == Limits.stateEventsMaximum)
+        #expect(keyspace.takeKeyEvents().isEmpty)
     }
 }

@@ -31,11 +31,11 @@ struct KeyspaceMutationTests {
         var reader = CompactReader(Mutation.encoded(state.mutations()))
         var replayed = Keyspace(seed: 1)
         replayed.apply(try Mutation.decodeAll(from: &reader))
-        #expect(String(decoding: replayed.digest(), as: UTF8.self) == state.digest)
-        let whole = GroupChanges.snapshot(of: replayed, at: WallTime(milliseconds: 5))
+        #expect(String(decoding: replayed.hexDigestOfAllData(), as: UTF8.self) == state.digest)
+        let whole = TimedMutationBatch.encodeSnapshot(of: replayed, at: WallTime(milliseconds: 5))
         var imaged = Keyspace(seed: 2)
-        imaged.apply(try GroupChanges(encoded: whole).mutations)
-        #expect(imaged.digest() == replayed.digest())
+        imaged.apply(try TimedMutationBatch(encoded: whole).mutations)
+        #expect(imaged.hexDigestOfAllData() == replayed.hexDigestOfAllData())
     }
 
     @Test("the same seed and the same calls give the same answers", arguments: 0..<5)

@@ -7,7 +7,7 @@ import Testing
 struct StateScriptTests {
     private func state() -> (TestState, ClientID) {
         let state = TestState()
-        var hooks = StateHooks()
+        var hooks = StateServerHooks()
         hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         return (state, state.open())
@@ -132,7 +132,7 @@ final class LineEngine: ScriptEngine {
     }
 
     func runScript(
-        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        _ script: ScriptSource, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8] {
         let calls: [[ByteString]] =

@@ -91,7 +91,8 @@ struct StreamTests {
         #expect(state.call("xread block 0 streams s $", first) == "")
         state.apply([
             .setEntry(
-                "s", id: EntryID(milliseconds: 3, sequence: 0).bytes, StreamEntryCoding.packed(["c", "3"]))
+                "s", id: EntryID(milliseconds: 3, sequence: 0).bytes,
+                StreamEntryCoding.encodeFields(["c", "3"]))
         ])
         #expect(state.take(first) == "%1 $1 s *1 *2 $3 3-0 *2 $1 c $1 3")
     }
@@ -134,9 +135,9 @@ struct StreamTests {
             .removeEntry("t", id: "y"),
         ])
         #expect(state.call("xlen s", client) == ":0")
-        #expect(StreamEntryCoding.unpacked(StreamEntryCoding.packed(["a", ""])) == ["a", ""])
+        #expect(StreamEntryCoding.decodeFields(StreamEntryCoding.encodeFields(["a", ""])) == ["a", ""])
         #expect(
-            StreamEntryCoding.unpacked(StreamEntryCoding.packed(["a"])) == nil
-                && StreamEntryCoding.unpacked("") == nil)
+            StreamEntryCoding.decodeFields(StreamEntryCoding.encodeFields(["a"])) == nil
+                && StreamEntryCoding.decodeFields("") == nil)
     }
 }

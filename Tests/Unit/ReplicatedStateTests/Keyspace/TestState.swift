@@ -15,12 +15,12 @@ final class TestState {
         server = StateServer(configuration: configuration, seed: seed, now: time)
     }
 
-    func open() -> ClientID { server.open(address: "a:1", localAddress: "b:2", now: time)! }
+    func open() -> ClientID { server.openConnection(address: "a:1", localAddress: "b:2", now: time)! }
 
     func advance(milliseconds: Int64) {
         time.monotonic.nanoseconds += UInt64(milliseconds) * 1_000_000
         time.wall.milliseconds += milliseconds
-        server.advance(to: time)
+        server.runDueWork(at: time)
         collect()
     }
 
@@ -48,10 +48,10 @@ final class TestState {
             .replacing("\r\n", with: " ").trimmed
     }
 
-    func setHooks(_ hooks: StateHooks) { server.setHooks(hooks) }
-    func notices() -> [String] { server.takeNotices() }
+    func setHooks(_ hooks: StateServerHooks) { server.setHooks(hooks) }
+    func notices() -> [String] { server.takeLogMessages() }
     func setWriteRefusal(_ text: String?) { server.writeRefusal = text }
-    func close(_ client: ClientID) { server.close(client, now: time) }
+    func close(_ client: ClientID) { server.handleConnectionClosed(client, now: time) }
     func mutations() -> [Mutation] { server.takeMutations() }
 
     func apply(_ mutations: [Mutation]) {
@@ -59,7 +59,7 @@ final class TestState {
         collect()
     }
 
-    var digest: String { String(decoding: server.keyspace.digest(), as: UTF8.self) }
+    var digest: String { String(decoding: server.keyspace.hexDigestOfAllData(), as: UTF8.self) }
     func value(_ key: ByteString) -> Value? { server.keyspace.databases[0].items[key]?.value }
     var keyCount: Int { server.keyspace.databases.reduce(0) { $0 + $1.items.count } }
     var deadline: MonotonicTime? { server.nextDeadline }

@@ -36,7 +36,7 @@ struct DecimalTextTests {
     func integers(spelling: String, value: Int64) {
         #expect(ByteString(spelling).integer == value)
         #expect(text(DecimalText.bytes(of: value)) == spelling)
-        #expect(DecimalText.width(of: value) == spelling.utf8.count)
+        #expect(DecimalText.characterCount(of: value) == spelling.utf8.count)
     }
 
     @Test(

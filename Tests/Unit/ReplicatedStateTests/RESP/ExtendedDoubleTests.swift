@@ -9,7 +9,7 @@ import Testing
     struct ExtendedDoubleTests {
         private static func reference(_ text: [UInt8]) -> Float80? {
             text.withUnsafeBytes { raw in
-                guard let spelled = DecimalText.numericText(raw), let value = Float80(spelled), !value.isNaN
+                guard let spelled = DecimalText.textIfNumeric(raw), let value = Float80(spelled), !value.isNaN
                 else {
                     return nil
                 }
@@ -64,7 +64,9 @@ import Testing
                 let (number, expected) = (ExtendedDouble(ByteString(text)), Self.reference(Array(text.utf8)))
                 #expect(number.map(Self.converted) == expected, "\(text)")
                 guard let number, let expected else { continue }
-                #expect(number.times(1_000) == Double(expected * 1_000) || abs(expected) < 1e-300, "\(text)")
+                #expect(
+                    number.doubleProduct(with: 1_000) == Double(expected * 1_000) || abs(expected) < 1e-300,
+                    "\(text)")
                 let sum = number + former
                 #expect(sum.isFinite == (expected + expectedFormer).isFinite, "\(text)")
                 if sum.isFinite { #expect(Self.converted(sum) == expected + expectedFormer, "\(text)") }

@@ -45,9 +45,9 @@ enum StateProperties {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 1), wall: WallTime(seconds: 1_700_000_000))
         var server = StateServer(configuration: StateConfiguration(), seed: 1, now: now)
         var replica = StateServer(configuration: StateConfiguration(), seed: 2, now: now)
-        guard let client = server.open(address: "", localAddress: "", now: now) else { return }
+        guard let client = server.openConnection(address: "", localAddress: "", now: now) else { return }
         bytes.withUnsafeBytes { server.receive($0, from: client, now: now) }
         replica.apply(server.takeMutations(), now: now)
-        precondition(server.keyspace.digest() == replica.keyspace.digest())
+        precondition(server.keyspace.hexDigestOfAllData() == replica.keyspace.hexDigestOfAllData())
     }
 }

@@ -12,7 +12,8 @@ import Testing
             ("", "*x\r\n", 0),
         ])
     func refusable(refused: String, kept: String, count: Int) {
-        let found = Array((refused + kept).utf8).withUnsafeBytes(WaitingClients.rejectableRequests)
+        let found = Array((refused + kept).utf8).withUnsafeBytes(
+            ClientsWaitingForScript.requestsToRejectAsBusy)
         #expect(found.requests == count && found.bytes == refused.utf8.count)
     }
 }

@@ -12,12 +12,12 @@ enum StorageProperties {
 
     /// A parsed value encodes to the same bytes.
     @Sendable static func header(_ bytes: [UInt8]) {
-        guard let header = StateHeader(bytes) else { return }
-        precondition(header.encoded() == Array(bytes.prefix(StateHeader.bytes)))
+        guard let header = StateFileHeader(bytes) else { return }
+        precondition(header.encoded() == Array(bytes.prefix(StateFileHeader.bytes)))
     }
 
     @Sendable static func frame(_ bytes: [UInt8]) {
-        let parsed = bytes.withUnsafeBytes { StateFrame.parse($0, at: 0, seed: 1, sequence: nil) }
+        let parsed = bytes.withUnsafeBytes { StateFileFrame.parse($0, at: 0, seed: 1, sequence: nil) }
         guard case .frame(let frame, let end) = parsed else { return }
         var again: [UInt8] = []
         frame.append(to: &again, seed: 1)
@@ -36,12 +36,12 @@ enum StorageProperties {
 
     private static func open(_ files: [String: [UInt8]]) {
         var disk = files
-        var recovery = StateRecovery(configuration: StateLogConfiguration(group: group))
-        var operations = recovery.begin()
+        var recovery = StateLogRecovery(configuration: StateLogConfiguration(group: group))
+        var operations = recovery.initialDiskOperations()
         var records: UInt64 = 0
         while true {
             var effects: [StateLogEffect] = []
-            var outcome = DiskOutcome(job: DiskJobID(number: 0), answers: [])
+            var outcome = DiskJobOutcome(job: DiskJobID(number: 0), answers: [])
             for operation in operations { outcome.answers.append(perform(operation, on: &disk)) }
             let next = recovery.advance(outcome, &effects)
             for case .record(let sequence, _, _) in effects {
@@ -62,10 +62,10 @@ enum StorageProperties {
 
     private static func perform(
         _ operation: DiskOperation, on disk: inout [String: [UInt8]]
-    ) -> DiskAnswer {
+    ) -> DiskOperationResult {
         switch operation {
         case .list:
-            return .files(disk.keys.sorted().map { DiskFile(name: $0, size: disk[$0]?.count ?? 0) })
+            return .files(disk.keys.sorted().map { DiskFileInfo(name: $0, size: disk[$0]?.count ?? 0) })
         case .read(let file, let offset, let count):
             return .bytes(Array((disk[file] ?? []).dropFirst(offset).prefix(count)))
         case .write(let file, let offset, let bytes):
@@ -91,11 +91,11 @@ enum StorageProperties {
         var rest = bytes[...]
         do {
             while !rest.isEmpty {
-                reader.add(Array(rest.prefix(max(1, pieces))))
+                reader.appendInput(Array(rest.prefix(max(1, pieces))))
                 rest = rest.dropFirst(max(1, pieces))
                 while let item = try reader.next() { items.append(item) }
             }
-            try reader.finish()
+            try reader.verifyComplete()
             return items
         } catch {
             precondition(error.offset <= bytes.count)
@@ -105,23 +105,23 @@ enum StorageProperties {
 
     // MARK: Seeds
 
-    static let group = StateGroup([UInt8](repeating: 7, count: 16))!
+    static let group = StateGroupID([UInt8](repeating: 7, count: 16))!
 
     /// A valid sample of each format.
     static var seeds: [[UInt8]] { [frameSeed, segmentSeed, snapshotSeed, exportSeed] }
 
     private static var frameSeed: [UInt8] {
         var bytes: [UInt8] = []
-        StateFrame(sequence: 1, type: 1, payload: [1, 2, 3]).append(to: &bytes, seed: 1)
+        StateFileFrame(sequence: 1, type: 1, payload: [1, 2, 3]).append(to: &bytes, seed: 1)
         return bytes
     }
 
     private static var segmentSeed: [UInt8] {
-        let header = StateHeader(kind: .segment, size: 4_096, group: group, number: 1, sequence: 1)
+        let header = StateFileHeader(kind: .segment, size: 4_096, group: group, number: 1, sequence: 1)
         var bytes = header.encoded()
-        bytes += [UInt8](repeating: 0, count: StateSegment.sectorBytes - bytes.count)
+        bytes += [UInt8](repeating: 0, count: StateLogSegment.sectorBytes - bytes.count)
         for sequence in UInt64(1)...4 {
-            StateFrame(
+            StateFileFrame(
                 sequence: sequence, lag: 1, type: 1, payload: [UInt8](repeating: 1, count: Int(sequence) * 9)
             ).append(to: &bytes, seed: header.seed)
         }
@@ -129,11 +129,13 @@ enum StorageProperties {
     }
 
     private static var snapshotSeed: [UInt8] {
-        let header = StateHeader(kind: .snapshot, group: group, sequence: 2)
+        let header = StateFileHeader(kind: .snapshot, group: group, sequence: 2)
         var bytes = header.encoded()
-        for (index, type) in [StateFrame.chunkType, StateFrame.chunkType, StateFrame.endType].enumerated() {
-            let payload = [UInt8](repeating: 5, count: type == StateFrame.endType ? 0 : 30)
-            StateFrame(sequence: UInt64(index), type: type, payload: payload)
+        for (index, type) in [StateFileFrame.chunkType, StateFileFrame.chunkType, StateFileFrame.endType]
+            .enumerated()
+        {
+            let payload = [UInt8](repeating: 5, count: type == StateFileFrame.endType ? 0 : 30)
+            StateFileFrame(sequence: UInt64(index), type: type, payload: payload)
                 .append(to: &bytes, seed: header.seed)
         }
         return bytes
@@ -144,7 +146,7 @@ enum StorageProperties {
         writer.append(chunk: [1, 2, 3])
         writer.append(record: [4, 5], type: 1, sequence: 9)
         writer.append(record: [], type: 2, sequence: 10)
-        writer.end()
+        writer.appendEndFrame()
         return writer.takeBytes()
     }
 }

@@ -12,7 +12,7 @@ struct GroupClockTests {
 
     @Test("a replica whose clock is an hour off goes on by the leader's time, and steps don't change it")
     func hourOff() {
-        var clock = GroupClock()
+        var clock = RaftGroupClock()
         #expect(clock.groupTime(now(10, 5_000)).wall == WallTime(seconds: 5_000))
         clock.synchronize(WallTime(seconds: 1_400), at: now(10, 5_000))
         #expect(clock.groupTime(now(12, 5_002)).wall == WallTime(seconds: 1_402))
@@ -22,7 +22,7 @@ struct GroupClockTests {
 
     @Test("a small difference from the leader's clock is ignored")
     func nearly() {
-        var clock = GroupClock()
+        var clock = RaftGroupClock()
         clock.synchronize(WallTime(seconds: 1_003), at: now(10, 1_000))
         #expect(clock.groupTime(now(20, 1_010)).wall == WallTime(seconds: 1_010))
     }

@@ -13,24 +13,24 @@ enum GroupProperties {
 
     /// A parsed value encodes to the same bytes.
     @Sendable static func request(_ bytes: [UInt8]) {
-        guard let request = try? GroupRequest(encoded: bytes) else { return }
+        guard let request = try? RaftLeaderRequest(encoded: bytes) else { return }
         precondition(request.encoded() == bytes)
     }
 
     @Sendable static func answers(_ bytes: [UInt8]) {
-        guard let answers = try? GroupRequest.decodeAnswers(bytes) else { return }
-        precondition(GroupRequest.encoded(answers) == bytes)
+        guard let answers = try? RaftLeaderRequest.decodeAnswers(bytes) else { return }
+        precondition(RaftLeaderRequest.encodeAnswers(answers) == bytes)
     }
 
     @Sendable static func changes(_ bytes: [UInt8]) {
-        guard let changes = try? GroupChanges(encoded: bytes) else { return }
+        guard let changes = try? TimedMutationBatch(encoded: bytes) else { return }
         precondition(changes.encoded() == bytes)
     }
 
     /// Later versions may add to it, so that only what it says has to come back.
     @Sendable static func hello(_ bytes: [UInt8]) {
-        guard let hello = try? GroupHello(encoded: bytes) else { return }
-        precondition((try? GroupHello(encoded: hello.encoded())) == hello)
+        guard let hello = try? RaftHelloMessage(encoded: bytes) else { return }
+        precondition((try? RaftHelloMessage(encoded: hello.encoded())) == hello)
     }
 
     /// Pieces with a length before each. No message is put together of any that don't follow each other.
@@ -42,7 +42,7 @@ enum GroupProperties {
             let piece = Array(rest.dropFirst().prefix(count))
             rest = rest.dropFirst(count + 1)
             let outcome = arrival.receivePiece(piece)
-            _ = arrival.acknowledgement()
+            _ = arrival.takeAcknowledgement()
             guard piece.count >= 10 else { continue }
             let position = piece[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
             if piece[1] & 2 != 0 { expected = (position, []) }
@@ -73,12 +73,12 @@ enum GroupProperties {
 
     static let seeds: [[UInt8]] = [
         lane,
-        GroupRequest(seen: 300, calls: [plain, transaction]).encoded(),
-        GroupRequest(seen: 0, calls: []).encoded(),
-        GroupRequest.encoded([done, waiting]),
-        GroupChanges(time: WallTime(milliseconds: -5), mutations: mutations).encoded(),
-        GroupHello(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
-        GroupHello(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
+        RaftLeaderRequest(seen: 300, calls: [plain, transaction]).encoded(),
+        RaftLeaderRequest(seen: 0, calls: []).encoded(),
+        RaftLeaderRequest.encodeAnswers([done, waiting]),
+        TimedMutationBatch(time: WallTime(milliseconds: -5), mutations: mutations).encoded(),
+        RaftHelloMessage(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
+        RaftHelloMessage(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
     ]
 
     private static let plain = ForwardedCalls(
@@ -108,7 +108,7 @@ enum GroupProperties {
         .setField("h", field: "f", "v"), .addToField("h", field: "f", 2), .removeField("h", field: "f"),
         .addMember("s", "m"), .removeMember("s", "m"), .setScore("z", member: "m", 2.5),
         .addToScore("z", member: "m", -0.0), .removeScored("z", member: "m"),
-        .setEntry("x", id: EntryID.greatest.bytes, StreamEntryCoding.packed(["f", "v"])),
+        .setEntry("x", id: EntryID.greatest.bytes, StreamEntryCoding.encodeFields(["f", "v"])),
         .removeEntry("x", id: EntryID.greatest.bytes), .insertElements("l", index: 0, ["a", "b"]),
         .setElement("l", index: 1, "c"), .removeElements("l", index: 0, count: 2),
     ]

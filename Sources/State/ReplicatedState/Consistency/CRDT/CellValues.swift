@@ -2,55 +2,55 @@
 
 import Primitives
 
-extension ByteString: CellValue {
-    static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left &+ right }
-    static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left &- right }
-    func winsOver(_ other: ByteString) -> Bool? { nil }
+extension ByteString: CRDTCellValue {
+    static func addIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left &+ right }
+    static func subtractIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left &- right }
+    func precedenceOverConcurrent(_ other: ByteString) -> Bool? { nil }
     func combine(into hash: inout StableHash) { hash.combine(self) }
 
     init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
 }
 
 /// The cell value of a set's member, which carries no data besides its presence.
-struct Presence: CellValue {
-    static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    func winsOver(_ other: Presence) -> Bool? { nil }
+struct SetMemberPresence: CRDTCellValue {
+    static func addIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
+    static func subtractIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
+    func precedenceOverConcurrent(_ other: SetMemberPresence) -> Bool? { nil }
     func combine(into hash: inout StableHash) {}
 }
 
 /// A sorted set's score.
-struct Score: CellValue {
+struct SortedSetScore: CRDTCellValue {
     /// The score's bit pattern, so that different representations of the same number don't compare equal.
     var bits: UInt64
 
     var value: Double { Double(bitPattern: bits) }
 
-    static func add(_ left: UInt64, _ right: UInt64) -> UInt64 {
+    static func addIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 {
         (Double(bitPattern: left) + Double(bitPattern: right)).bitPattern
     }
-    static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 {
+    static func subtractIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 {
         (Double(bitPattern: left) - Double(bitPattern: right)).bitPattern
     }
-    func winsOver(_ other: Score) -> Bool? { nil }
+    func precedenceOverConcurrent(_ other: SortedSetScore) -> Bool? { nil }
     func combine(into hash: inout StableHash) { hash.combine(bits) }
 }
 
 /// A key's expiry time. Among concurrent values, the latest expiry wins.
-struct Expiry: CellValue {
+struct KeyExpiry: CRDTCellValue {
     /// The expiry time in milliseconds since 1970. `never` is later than any other time.
     var milliseconds: Int64
 
-    static let never = Expiry(milliseconds: .max)
+    static let never = KeyExpiry(milliseconds: .max)
 
     init(milliseconds: Int64) { self.milliseconds = milliseconds }
     init(_ milliseconds: Int64?) { self.milliseconds = milliseconds ?? .max }
 
     var time: WallTime? { self == .never ? nil : WallTime(milliseconds: milliseconds) }
 
-    static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
-    func winsOver(_ other: Expiry) -> Bool? {
+    static func addIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
+    static func subtractIncrements(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
+    func precedenceOverConcurrent(_ other: KeyExpiry) -> Bool? {
         milliseconds == other.milliseconds ? nil : milliseconds > other.milliseconds
     }
     func combine(into hash: inout StableHash) { hash.combine(UInt64(bitPattern: milliseconds)) }
@@ -58,7 +58,7 @@ struct Expiry: CellValue {
 
 // MARK: - Values visible to clients
 
-extension Cell<ByteString> {
+extension CRDTCell<ByteString> {
     /// Returns the visible value: the winning value, plus the sums of increments if it is an integer or absent. Saturates at 64 bits.
     func visibleValue(_ replicas: ReplicaTable) -> ByteString? {
         let winner = winningRegister(replicas)
@@ -74,7 +74,7 @@ extension Cell<ByteString> {
     }
 }
 
-extension Cell<Score> {
+extension CRDTCell<SortedSetScore> {
     /// Returns the visible score: the winning score plus the sums of increments, added in the order of their first changes.
     func visibleValue(_ replicas: ReplicaTable) -> Double? {
         let winner = winningRegister(replicas)

@@ -1,6 +1,6 @@
 /// The CRDT cells of a hash, a set or a sorted set, keyed by field or member.
-struct CellCollection<Value: CellValue>: Sendable {
-    private(set) var cells: [ByteString: Cell<Value>] = [:]
+struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
+    private(set) var cells: [ByteString: CRDTCell<Value>] = [:]
     /// The number of cells that are invisible to clients.
     private(set) var hollow = 0
     /// The number of cells that aren't a single plain value, because they have sums of increments or several concurrent values.
@@ -9,41 +9,43 @@ struct CellCollection<Value: CellValue>: Sendable {
     var visibleCount: Int { cells.count - hollow }
     var isEmpty: Bool { cells.isEmpty }
 
-    subscript(name: ByteString) -> Cell<Value>? { cells[name] }
+    subscript(name: ByteString) -> CRDTCell<Value>? { cells[name] }
 
     /// Modifies one cell. The cell is created if it doesn't exist, and removed if it becomes empty.
-    mutating func modifyCell(_ name: ByteString, _ body: (inout Cell<Value>) -> Void) {
+    mutating func modifyCell(_ name: ByteString, _ body: (inout CRDTCell<Value>) -> Void) {
         guard let index = cells.index(forKey: name) else {
-            var cell = Cell<Value>.many(.init())
+            var cell = CRDTCell<Value>.many(.init())
             body(&cell)
             if !cell.isEmpty { insert(name, cell) }
             return
         }
-        adjustCounts(cells.values[index], -1)
+        adjustCellCounts(for: cells.values[index], by: -1)
         body(&cells.values[index])
         if cells.values[index].isEmpty {
             cells.remove(at: index)
         } else {
-            adjustCounts(cells.values[index], 1)
+            adjustCellCounts(for: cells.values[index], by: 1)
         }
     }
 
-    private mutating func adjustCounts(_ cell: Cell<Value>, _ step: Int) {
+    private mutating func adjustCellCounts(for cell: CRDTCell<Value>, by step: Int) {
         guard case .many = cell else { return }
         compound += step
         if !cell.isVisible { hollow += step }
     }
 
     /// Adds a cell under a name that has none yet.
-    mutating func insert(_ name: ByteString, _ cell: Cell<Value>) {
+    mutating func insert(_ name: ByteString, _ cell: CRDTCell<Value>) {
         cells[name] = cell
-        adjustCounts(cell, 1)
+        adjustCellCounts(for: cell, by: 1)
     }
 
     /// Removes from every cell the changes that the causal context covers.
     ///
     /// - Returns: the sorted names of the cells that may have changed if `reports` is true; otherwise an empty array.
-    mutating func removeAll(_ context: CausalContext, reports: Bool) -> [ByteString] {
+    mutating func removeChanges(coveredBy context: CausalContext, returningNames reports: Bool)
+        -> [ByteString]
+    {
         var changed: [ByteString] = []
         let old = cells
         cells = [:]
@@ -57,7 +59,7 @@ struct CellCollection<Value: CellValue>: Sendable {
                 }
             } else {
                 var left = cell
-                left.remove(context)
+                left.removeChanges(coveredBy: context)
                 if !left.isEmpty { insert(name, left) }
             }
             if reports { changed.append(name) }
@@ -70,10 +72,10 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     /// Returns the current state of every cell's increment sums. An operation that removes the collection carries these states,
     /// so that other replicas keep concurrent increments.
-    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
-        var resets: [ObservedSum] = []
+    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
+        var resets: [ObservedIncrementSum] = []
         for (_, cell) in cells {
-            if case .many = cell { resets += cell.resets(replicas) }
+            if case .many = cell { resets += cell.observedSums(replicas) }
         }
         return resets
     }

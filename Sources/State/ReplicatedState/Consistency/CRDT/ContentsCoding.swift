@@ -2,57 +2,59 @@
 
 import Primitives
 
-extension Entry.Contents {
-    private enum Part: UInt8 {
+extension CRDTKeyEntry.Contents {
+    private enum ContentTypeTag: UInt8 {
         case string = 1
         case hash, list, members, scores, expiry, entries
     }
 
     func encode(into out: inout CompactWriter, _ replicas: ReplicaTable) {
         if let string {
-            out.byte(Part.string.rawValue)
-            string.encode(into: &out) { $1.string($0) }
+            out.writeByte(ContentTypeTag.string.rawValue)
+            string.encode(into: &out) { $1.writeString($0) }
         }
-        hash.encode(as: Part.hash.rawValue, into: &out) { $1.string($0) }
+        hash.encode(as: ContentTypeTag.hash.rawValue, into: &out) { $1.writeString($0) }
         if !list.isEmpty {
-            out.byte(Part.list.rawValue)
-            out.unsigned(UInt64(list.count))
+            out.writeByte(ContentTypeTag.list.rawValue)
+            out.writeVarint(UInt64(list.count))
             for element in list.elements {
-                out.unsigned(UInt64(element.position.count))
+                out.writeVarint(UInt64(element.position.count))
                 for step in element.position.steps {
-                    out.signed(step.digit)
-                    out.dot(step.dot)
-                    out.unsigned(step.offset)
+                    out.writeSignedVarint(step.digit)
+                    out.writeDot(step.dot)
+                    out.writeVarint(step.offset)
                 }
-                element.cell.encode(into: &out) { $1.string($0) }
+                element.cell.encode(into: &out) { $1.writeString($0) }
             }
         }
-        members.encode(as: Part.members.rawValue, into: &out) { _, _ in }
-        scores.encode(as: Part.scores.rawValue, into: &out) { $1.fixedUInt64($0.bits) }
+        members.encode(as: ContentTypeTag.members.rawValue, into: &out) { _, _ in }
+        scores.encode(as: ContentTypeTag.scores.rawValue, into: &out) { $1.writeFixedUInt64($0.bits) }
         if let expiry {
-            out.byte(Part.expiry.rawValue)
-            expiry.encode(into: &out) { $1.signed($0.milliseconds) }
+            out.writeByte(ContentTypeTag.expiry.rawValue)
+            expiry.encode(into: &out) { $1.writeSignedVarint($0.milliseconds) }
         }
-        entries.encode(as: Part.entries.rawValue, into: &out) { $1.string($0) }
+        entries.encode(as: ContentTypeTag.entries.rawValue, into: &out) { $1.writeString($0) }
     }
 
-    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
+    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
         self.init()
         var last: UInt8 = 0
         while reader.remaining > 0 {
-            let code = try reader.byte()
-            guard code > last, let part = Part(rawValue: code) else {
+            let code = try reader.readByte()
+            guard code > last, let part = ContentTypeTag(rawValue: code) else {
                 throw .unknown(what: "part", value: UInt64(code))
             }
             last = code
             switch part {
-            case .string: string = try Cell(from: &reader, table, CellValueDecoders.string)
-            case .hash: hash = try CellCollection(from: &reader, table, CellValueDecoders.string)
-            case .list: list = try ListContent(from: &reader, table)
-            case .members: members = try CellCollection(from: &reader, table, CellValueDecoders.presence)
-            case .scores: scores = try CellCollection(from: &reader, table, CellValueDecoders.score)
-            case .expiry: expiry = try Cell(from: &reader, table, CellValueDecoders.expiry)
-            case .entries: entries = try CellCollection(from: &reader, table, CellValueDecoders.string)
+            case .string: string = try CRDTCell(from: &reader, table, CellValueDecoders.decodeString)
+            case .hash: hash = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodeString)
+            case .list: list = try ReplicatedList(from: &reader, table)
+            case .members:
+                members = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodePresence)
+            case .scores: scores = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodeScore)
+            case .expiry: expiry = try CRDTCell(from: &reader, table, CellValueDecoders.decodeExpiry)
+            case .entries:
+                entries = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodeString)
             }
         }
         guard last > 0 else { throw .truncated(at: reader.offset) }
@@ -61,83 +63,86 @@ extension Entry.Contents {
 
 /// The decoders for each type of cell value.
 private enum CellValueDecoders {
-    static func string(_ reader: inout CompactReader) throws(CompactError) -> ByteString {
-        try reader.string()
+    static func decodeString(_ reader: inout CompactReader) throws(CompactDecodingError) -> ByteString {
+        try reader.readString()
     }
-    static func presence(_ reader: inout CompactReader) throws(CompactError) -> Presence { Presence() }
-    static func score(_ reader: inout CompactReader) throws(CompactError) -> Score {
-        Score(bits: try reader.score())
+    static func decodePresence(_ reader: inout CompactReader) throws(CompactDecodingError)
+        -> SetMemberPresence
+    { SetMemberPresence() }
+    static func decodeScore(_ reader: inout CompactReader) throws(CompactDecodingError) -> SortedSetScore {
+        SortedSetScore(bits: try reader.readScoreBits())
     }
-    static func expiry(_ reader: inout CompactReader) throws(CompactError) -> Expiry {
-        Expiry(milliseconds: try reader.signed())
+    static func decodeExpiry(_ reader: inout CompactReader) throws(CompactDecodingError) -> KeyExpiry {
+        KeyExpiry(milliseconds: try reader.readSignedVarint())
     }
 }
 
 extension CompactWriter {
-    fileprivate mutating func dot(_ dot: LocalDot) {
-        unsigned(UInt64(dot.replica))
-        unsigned(dot.counter)
+    fileprivate mutating func writeDot(_ dot: LocalDot) {
+        writeVarint(UInt64(dot.replica))
+        writeVarint(dot.counter)
     }
 }
 
 extension CompactReader {
-    fileprivate mutating func dot(_ table: [ReplicaID]) throws(CompactError) -> LocalDot {
-        let position = try unsigned()
+    fileprivate mutating func readDot(_ table: [ReplicaID]) throws(CompactDecodingError) -> LocalDot {
+        let position = try readVarint()
         guard position < UInt64(table.count) else { throw .unknown(what: "replica", value: position) }
         guard table[Int(position)] != ReplicaTable.nobody else {
             throw .unknown(what: "replica", value: position)
         }
-        return LocalDot(Int(position), try counter())
+        return LocalDot(Int(position), try readChangeCounter())
     }
 }
 
-extension Cell {
+extension CRDTCell {
     fileprivate func encode(into out: inout CompactWriter, _ value: (Value, inout CompactWriter) -> Void) {
         let parts = parts
         // Encode the common case, one value and no sums, as a header of zero.
         let head = parts.registers.count == 1 && parts.sums.isEmpty ? 0 : parts.registers.count + 1
-        out.unsigned(UInt64(head))
+        out.writeVarint(UInt64(head))
         for register in parts.registers {
-            out.dot(register.dot)
-            out.unsigned(register.time.raw)
+            out.writeDot(register.dot)
+            out.writeVarint(register.time.raw)
             value(register.value, &out)
         }
         guard head > 0 else { return }
-        out.unsigned(UInt64(parts.sums.count))
+        out.writeVarint(UInt64(parts.sums.count))
         for sum in parts.sums {
-            out.dot(sum.start)
-            out.byte(sum.base == .none ? 0 : 1)
-            if sum.base != .none { out.dot(sum.base) }
-            out.unsigned(sum.last)
-            out.fixedUInt64(sum.total)
-            out.unsigned(sum.floor)
-            out.fixedUInt64(sum.floorTotal)
+            out.writeDot(sum.start)
+            out.writeByte(sum.base == .none ? 0 : 1)
+            if sum.base != .none { out.writeDot(sum.base) }
+            out.writeVarint(sum.last)
+            out.writeFixedUInt64(sum.total)
+            out.writeVarint(sum.floor)
+            out.writeFixedUInt64(sum.floorTotal)
         }
     }
 
     fileprivate init(
         from reader: inout CompactReader, _ table: [ReplicaID],
-        _ value: (inout CompactReader) throws(CompactError) -> Value
-    ) throws(CompactError) {
-        let head = try reader.unsigned()
+        _ value: (inout CompactReader) throws(CompactDecodingError) -> Value
+    ) throws(CompactDecodingError) {
+        let head = try reader.readVarint()
         let count = head == 0 ? 1 : head - 1
         guard count <= UInt64(reader.remaining) else { throw .tooLarge(what: "values", count: count) }
-        var parts = Parts()
+        var parts = ConcurrentState()
         for _ in 0..<count {
-            let dot = try reader.dot(table)
-            let time = HybridTime(raw: try reader.unsigned())
-            parts.registers.append(Register(dot: dot, time: time, value: try value(&reader)))
+            let dot = try reader.readDot(table)
+            let time = HybridTimestamp(raw: try reader.readVarint())
+            parts.registers.append(TimestampedValue(dot: dot, time: time, value: try value(&reader)))
         }
         if head > 0 {
-            for _ in 0..<(try reader.count(of: "sums", least: 20)) {
-                let start = try reader.dot(table)
-                let flag = try reader.byte()
+            for _ in 0..<(try reader.readItemCount(of: "sums", minimumItemSize: 20)) {
+                let start = try reader.readDot(table)
+                let flag = try reader.readByte()
                 guard flag <= 1 else { throw .unknown(what: "flag", value: UInt64(flag)) }
-                let base = flag == 1 ? try reader.dot(table) : .none
+                let base = flag == 1 ? try reader.readDot(table) : .none
                 var sum = IncrementSum(
-                    start: start, base: base, last: try reader.counter(), total: try reader.fixedUInt64())
-                sum.floor = try reader.unsigned()
-                sum.floorTotal = try reader.fixedUInt64()
+                    start: start, base: base, last: try reader.readChangeCounter(),
+                    total: try reader.readFixedUInt64())
+                sum.floor = try reader.readVarint()
+                sum.floorTotal = try reader.readFixedUInt64()
                 parts.sums.append(sum)
             }
         }
@@ -145,49 +150,49 @@ extension Cell {
     }
 }
 
-extension CellCollection {
+extension CRDTCellCollection {
     fileprivate func encode(
         as part: UInt8, into out: inout CompactWriter, _ value: (Value, inout CompactWriter) -> Void
     ) {
         guard !isEmpty else { return }
-        out.byte(part)
-        out.unsigned(UInt64(cells.count))
+        out.writeByte(part)
+        out.writeVarint(UInt64(cells.count))
         for name in names {
-            out.string(name)
+            out.writeString(name)
             self[name]?.encode(into: &out, value)
         }
     }
 
     fileprivate init(
         from reader: inout CompactReader, _ table: [ReplicaID],
-        _ value: (inout CompactReader) throws(CompactError) -> Value
-    ) throws(CompactError) {
+        _ value: (inout CompactReader) throws(CompactDecodingError) -> Value
+    ) throws(CompactDecodingError) {
         self.init()
-        let count = try reader.count(of: "elements", least: 2)
+        let count = try reader.readItemCount(of: "elements", minimumItemSize: 2)
         var last: ByteString?
         for _ in 0..<count {
-            let name = try reader.string()
+            let name = try reader.readString()
             guard last.map({ $0 < name }) ?? true else { throw .notCanonical(at: reader.offset) }
             last = name
-            insert(name, try Cell(from: &reader, table, value))
+            insert(name, try CRDTCell(from: &reader, table, value))
         }
     }
 }
 
-extension ListContent {
-    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
-        let count = try reader.count(of: "elements", least: 6)
+extension ReplicatedList {
+    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
+        let count = try reader.readItemCount(of: "elements", minimumItemSize: 6)
         var elements: [Element] = []
         for _ in 0..<count {
-            var steps: [ListPosition.Step] = []
-            for _ in 0..<(try reader.count(of: "steps", least: 4)) {
-                let digit = try reader.signed()
-                let dot = try reader.dot(table)
-                steps.append(ListPosition.Step(digit: digit, dot: dot, offset: try reader.unsigned()))
+            var steps: [LocalListPosition.Step] = []
+            for _ in 0..<(try reader.readItemCount(of: "steps", minimumItemSize: 4)) {
+                let digit = try reader.readSignedVarint()
+                let dot = try reader.readDot(table)
+                steps.append(LocalListPosition.Step(digit: digit, dot: dot, offset: try reader.readVarint()))
             }
             guard !steps.isEmpty else { throw .notCanonical(at: reader.offset) }
-            let cell = try Cell(from: &reader, table, CellValueDecoders.string)
-            elements.append(Element(position: ListPosition(steps), cell: cell))
+            let cell = try CRDTCell(from: &reader, table, CellValueDecoders.decodeString)
+            elements.append(Element(position: LocalListPosition(steps), cell: cell))
         }
         self.init(elements)
     }

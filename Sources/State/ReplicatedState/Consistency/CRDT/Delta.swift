@@ -9,11 +9,11 @@ package struct Delta: Hashable, Sendable {
     package let origin: ReplicaID
     /// The counter of the first operation. A replica's counters start at 1.
     package let from: UInt64
-    package let time: HybridTime
+    package let time: HybridTimestamp
     /// The entries of the origin's version vector that have changed since its previous delta, sorted by replica. The origin
     /// itself isn't included.
     package let dependencies: VersionVector
-    let operations: [Operation]
+    let operations: [CRDTOperation]
     /// The sorted replicas that the delta refers to, except its origin.
     let others: [ReplicaID]
     /// The sorted subset of `others` whose seal the origin had already seen. A seal is a replica's final change.
@@ -22,40 +22,41 @@ package struct Delta: Hashable, Sendable {
     package var to: UInt64 { from &+ UInt64(operations.count) &- 1 }
 
     init(
-        origin: ReplicaID, from: UInt64, time: HybridTime, dependencies: VersionVector,
-        operations: [Operation], namesOthers: Bool = true, isSealed: (ReplicaID) -> Bool = { _ in false }
+        origin: ReplicaID, from: UInt64, time: HybridTimestamp, dependencies: VersionVector,
+        operations: [CRDTOperation], namesOthers: Bool = true, isSealed: (ReplicaID) -> Bool = { _ in false }
     ) {
         self.origin = origin
         self.from = from
         self.time = time
         self.dependencies = dependencies
         self.operations = operations
-        others = Delta.others(origin, dependencies, namesOthers ? operations : [])
+        others = Delta.referencedReplicas(
+            excluding: origin, dependencies: dependencies, operations: namesOthers ? operations : [])
         sealed = others.filter(isSealed)
     }
 }
 
 extension Delta {
-    package func encoded() -> [UInt8] { encoded(behind: [], count: 0) }
+    package func encoded() -> [UInt8] { encoded(prependingOperations: [], count: 0) }
 
     /// Encodes the delta with additional operations in front.
     ///
     /// - Parameter strings: `count` already encoded operations, which precede the delta's own and refer to no replica.
-    func encoded(behind strings: [UInt8], count: Int) -> [UInt8] {
+    func encoded(prependingOperations strings: [UInt8], count: Int) -> [UInt8] {
         let table = replicaTable()
         var out = CompactWriter()
         out.bytes.reserveCapacity(64 + strings.count + operations.count * 32)
-        out.byte(Delta.version)
+        out.writeByte(Delta.version)
         origin.encode(into: &out)
-        out.unsigned(from)
-        out.unsigned(time.raw)
-        out.unsigned(UInt64(table.count - 1))
+        out.writeVarint(from)
+        out.writeVarint(time.raw)
+        out.writeVarint(UInt64(table.count - 1))
         for replica in table.dropFirst() {
             replica.encode(into: &out, isMarked: !sealed.isEmpty && sealed.contains(replica))
         }
-        out.unsigned(UInt64(dependencies.entries.count))
+        out.writeVarint(UInt64(dependencies.entries.count))
         for entry in dependencies.entries { Dot(entry.replica, entry.counter).encode(into: &out, table) }
-        out.unsigned(UInt64(count + operations.count))
+        out.writeVarint(UInt64(count + operations.count))
         out.bytes += strings
         for operation in operations { operation.encode(into: &out, table) }
         return out.bytes
@@ -64,27 +65,27 @@ extension Delta {
     /// Returns the origin, followed by every other replica that the delta refers to, in sorted order.
     private func replicaTable() -> [ReplicaID] { [origin] + others }
 
-    private static func others(
-        _ origin: ReplicaID, _ dependencies: VersionVector, _ operations: [Operation]
+    private static func referencedReplicas(
+        excluding origin: ReplicaID, dependencies: VersionVector, operations: [CRDTOperation]
     ) -> [ReplicaID] {
         var others: [ReplicaID] = dependencies.entries.map(\.replica)
         for operation in operations {
-            operation.forEachReplica { if $0 != origin, !others.contains($0) { others.append($0) } }
+            operation.forEachReferencedReplica { if $0 != origin, !others.contains($0) { others.append($0) } }
         }
         if others.count > 1 { others.sort() }
         return others
     }
 
-    package init(encoded bytes: [UInt8]) throws(CompactError) {
+    package init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(bytes)
-        let version = try reader.byte()
+        let version = try reader.readByte()
         guard version == Delta.version else { throw .unknown(what: "version", value: UInt64(version)) }
         let origin = try ReplicaID(from: &reader)
-        let from = try reader.counter()
-        let time = HybridTime(raw: try reader.unsigned())
+        let from = try reader.readChangeCounter()
+        let time = HybridTimestamp(raw: try reader.readVarint())
         var table = [origin]
         var sealed: [ReplicaID] = []
-        for _ in 0..<(try reader.count(of: "replicas", least: 9)) {
+        for _ in 0..<(try reader.readItemCount(of: "replicas", minimumItemSize: 9)) {
             let (replica, isMarked) = try ReplicaID.decodeWithFlag(from: &reader)
             if isMarked { sealed.append(replica) }
             guard replica != origin, table.count == 1 || table[table.count - 1] < replica else {
@@ -97,7 +98,7 @@ extension Delta {
         }
         var dependencies = VersionVector()
         var previous: ReplicaID?
-        for _ in 0..<(try reader.count(of: "dependencies", least: 2)) {
+        for _ in 0..<(try reader.readItemCount(of: "dependencies", minimumItemSize: 2)) {
             let dot = try Dot(from: &reader, table)
             guard dot.replica != origin, previous.map({ $0 < dot.replica }) ?? true else {
                 throw .notCanonical(at: reader.offset)
@@ -105,13 +106,13 @@ extension Delta {
             dependencies[dot.replica] = dot.counter
             previous = dot.replica
         }
-        let count = try reader.count(of: "operations")
+        let count = try reader.readItemCount(of: "operations")
         guard count > 0, from &+ UInt64(count) <= LocalDot.counterMaximum else {
             throw .tooLarge(what: "operations", count: UInt64(count))
         }
-        var operations: [Operation] = []
+        var operations: [CRDTOperation] = []
         operations.reserveCapacity(count)
-        for _ in 0..<count { operations.append(try Operation(from: &reader, table)) }
+        for _ in 0..<count { operations.append(try CRDTOperation(from: &reader, table)) }
         try reader.requireEnd()
         self.init(
             origin: origin, from: from, time: time, dependencies: dependencies, operations: operations

@@ -5,20 +5,20 @@ import Primitives
 /// The log's size is bounded. Above the bound, the oldest deltas of the origin with the most bytes are dropped. A replica that
 /// lacks them is brought up to date by reconciliation.
 package struct DeltaLog: Sendable {
-    package struct Record: Sendable {
+    package struct EncodedDelta: Sendable {
         package let from: UInt64
         package let to: UInt64
         package let bytes: [UInt8]
     }
 
-    private struct Origin {
-        var records: [Record] = []
+    private struct OriginLog {
+        var records: [EncodedDelta] = []
         /// The index of the first retained record. Earlier records have been dropped.
         var head = 0
         var byteCount = 0
     }
 
-    private var origins: [Origin] = []
+    private var origins: [OriginLog] = []
     package private(set) var byteCount = 0
     package private(set) var recordCount = 0
     var bytesMaximum = Limits.deltaLogBytesMaximum
@@ -27,17 +27,17 @@ package struct DeltaLog: Sendable {
     package var approximateMemorySize: Int { byteCount + recordCount * DeltaLog.recordWeight }
     private static let recordWeight = 64
 
-    mutating func append(_ record: Record, of origin: Int) {
-        while origins.count <= origin { origins.append(Origin()) }
+    mutating func append(_ record: EncodedDelta, forOrigin origin: Int) {
+        while origins.count <= origin { origins.append(OriginLog()) }
         origins[origin].records.append(record)
         origins[origin].byteCount += record.bytes.count
         byteCount += record.bytes.count
         recordCount += 1
-        while byteCount > bytesMaximum { dropOldest() }
+        while byteCount > bytesMaximum { dropOldestOfLargestOrigin() }
     }
 
     /// Returns an origin's records, starting with the one that contains `counter`, or nil if that record is no longer in the log.
-    func records(of origin: Int, from counter: UInt64) -> ArraySlice<Record>? {
+    func records(ofOrigin origin: Int, fromCounter counter: UInt64) -> ArraySlice<EncodedDelta>? {
         guard origin < origins.count else { return nil }
         let records = origins[origin].records[origins[origin].head...]
         guard let first = records.first, first.from <= counter else { return nil }
@@ -53,31 +53,31 @@ package struct DeltaLog: Sendable {
     /// Drops an origin's deltas up to `counter`, which every replica has.
     ///
     /// - Parameter least: the log size, in bytes of memory, at which dropping stops.
-    mutating func drop(of origin: Int, upTo counter: UInt64, leaving least: Int = 0) {
+    mutating func dropRecords(ofOrigin origin: Int, upTo counter: UInt64, keepingBytes least: Int = 0) {
         guard origin < origins.count else { return }
         while approximateMemorySize > least, origins[origin].head < origins[origin].records.count,
             origins[origin].records[origins[origin].head].to <= counter
         {
-            dropFirst(origin)
+            dropOldestRecord(ofOrigin: origin)
         }
     }
 
-    private mutating func dropOldest() {
+    private mutating func dropOldestOfLargestOrigin() {
         var largest = 0
         for index in origins.indices where origins[index].byteCount > origins[largest].byteCount {
             largest = index
         }
-        dropFirst(largest)
+        dropOldestRecord(ofOrigin: largest)
     }
 
-    private mutating func dropFirst(_ origin: Int) {
+    private mutating func dropOldestRecord(ofOrigin origin: Int) {
         let head = origins[origin].head
         guard head < origins[origin].records.count else { return }
         let record = origins[origin].records[head]
         origins[origin].byteCount -= record.bytes.count
         byteCount -= record.bytes.count
         recordCount -= 1
-        origins[origin].records[head] = Record(from: record.from, to: record.to, bytes: [])
+        origins[origin].records[head] = EncodedDelta(from: record.from, to: record.to, bytes: [])
         origins[origin].head += 1
         if origins[origin].head == origins[origin].records.count {
             origins[origin].records = []

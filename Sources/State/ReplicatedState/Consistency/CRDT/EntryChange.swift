@@ -1,24 +1,24 @@
 // Applies an operation to a key, and derives the mutations for the keyspace.
 
 /// An operation together with its id, timestamp and causal context.
-struct Change {
-    let operation: Operation
+struct OperationWithContext {
+    let operation: CRDTOperation
     let dot: LocalDot
-    let time: HybridTime
+    let time: HybridTimestamp
     let context: CausalContext
     let replicas: ReplicaTable
     /// Whether applying the change must produce mutations for the keyspace. False for local changes, which the keyspace already has.
     var producesMutations: Bool { !context.isLocal }
 }
 
-extension Entry.Contents {
+extension CRDTKeyEntry.Contents {
     /// Applies a change to the key's contents.
     ///
     /// - Parameter mutations: receives the mutations that update the keyspace to the new contents.
-    mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
+    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         guard change.producesMutations else {
             var none: [Mutation] = []
-            perform(change, &none)
+            performOperation(change, &none)
             hiddenAt = nil
             return
         }
@@ -26,7 +26,7 @@ extension Entry.Contents {
         let before = hiddenAt == nil ? kind : nil
         let expiryBefore = visibleExpiry(change.replicas)
         var fine: [Mutation] = []
-        perform(change, &fine)
+        performOperation(change, &fine)
         let after = kind
         let expiry = visibleExpiry(change.replicas)
         if let hidden = hiddenAt {
@@ -57,7 +57,7 @@ extension Entry.Contents {
 
     /// Appends the mutations that create all contents of one type, for a keyspace that lacks the key.
     func appendCreationMutations(
-        _ kind: ContentKind, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
+        _ kind: RedisDataType, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
     ) {
         switch kind {
         case .string:
@@ -90,106 +90,118 @@ extension Entry.Contents {
 
 // MARK: - Operations by data type
 
-extension Entry.Contents {
-    private mutating func perform(_ change: Change, _ mutations: inout [Mutation]) {
+extension CRDTKeyEntry.Contents {
+    private mutating func performOperation(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         let key = change.operation.key
         let context = change.context
         let dot = change.dot
         if change.operation.isFresh { removeExpiry(context) }
         switch change.operation.action {
-        case .deleteAll, .delete, .expire: removeAll(change, &mutations)
+        case .deleteAll, .delete, .expire: removeCoveredContents(change, &mutations)
         case .setExpiry(let time):
             var cell = expiry ?? .many(.init())
-            cell.put(Register(dot: dot, time: change.time, value: Expiry(time)), context)
+            cell.write(
+                TimestampedValue(dot: dot, time: change.time, value: KeyExpiry(time)), context: context)
             expiry = cell
         case .setString(let value, _):
-            changeString(change, &mutations) {
-                $0.put(Register(dot: dot, time: change.time, value: value), context)
+            modifyString(change, &mutations) {
+                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
         case .addToString(let increment):
             let base = change.replicas.localDot(increment.base)
-            changeString(change, &mutations) { $0.add(increment, base: base, dot: dot) }
+            modifyString(change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
         case .setField(let field, let value, _):
-            changeField(field, change, &mutations) {
-                $0.put(Register(dot: dot, time: change.time, value: value), context)
+            modifyHashField(field, change, &mutations) {
+                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
         case .addToField(let field, let increment):
             let base = change.replicas.localDot(increment.base)
-            changeField(field, change, &mutations) { $0.add(increment, base: base, dot: dot) }
-        case .removeField(let field, _): changeField(field, change, &mutations) { $0.remove(context) }
+            modifyHashField(field, change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
+        case .removeField(let field, _):
+            modifyHashField(field, change, &mutations) { $0.removeChanges(coveredBy: context) }
         case .addMember(let member):
             let wasLive = change.producesMutations && members[member] != nil
             members.modifyCell(member) {
-                $0.put(Register(dot: dot, time: change.time, value: Presence()), context)
+                $0.write(
+                    TimestampedValue(dot: dot, time: change.time, value: SetMemberPresence()),
+                    context: context)
             }
             if !wasLive { mutations.append(.addMember(key, member)) }
         case .removeMember(let member):
-            members.modifyCell(member) { $0.remove(context) }
+            members.modifyCell(member) { $0.removeChanges(coveredBy: context) }
             if change.producesMutations, members[member] == nil {
                 mutations.append(.removeMember(key, member))
             }
         case .setScore(let member, let bits, _):
-            changeScore(member, change, &mutations) {
-                $0.put(Register(dot: dot, time: change.time, value: Score(bits: bits)), context)
+            modifyScore(member, change, &mutations) {
+                $0.write(
+                    TimestampedValue(dot: dot, time: change.time, value: SortedSetScore(bits: bits)),
+                    context: context)
             }
         case .addToScore(let member, let increment):
             let base = change.replicas.localDot(increment.base)
-            changeScore(member, change, &mutations) { $0.add(increment, base: base, dot: dot) }
-        case .removeScored(let member, _): changeScore(member, change, &mutations) { $0.remove(context) }
+            modifyScore(member, change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
+        case .removeScored(let member, _):
+            modifyScore(member, change, &mutations) { $0.removeChanges(coveredBy: context) }
         case .setEntry(let id, let value):
-            changeEntry(id, change, &mutations) {
-                $0.put(Register(dot: dot, time: change.time, value: value), context)
+            modifyStreamEntry(id, change, &mutations) {
+                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
-        case .removeEntry(let id): changeEntry(id, change, &mutations) { $0.remove(context) }
+        case .removeEntry(let id):
+            modifyStreamEntry(id, change, &mutations) { $0.removeChanges(coveredBy: context) }
         case .insert, .setElement, .removeElements: list.apply(change, &mutations)
         case .seal, .begin: break
         }
     }
 
     private mutating func removeExpiry(_ context: CausalContext) {
-        expiry?.remove(context)
+        expiry?.removeChanges(coveredBy: context)
         if expiry?.isEmpty ?? false { expiry = nil }
     }
 
-    private mutating func removeAll(_ change: Change, _ mutations: inout [Mutation]) {
+    private mutating func removeCoveredContents(_ change: OperationWithContext, _ mutations: inout [Mutation])
+    {
         let key = change.operation.key
         let context = change.context
         let replicas = change.replicas
         removeExpiry(context)
-        if string != nil { changeString(change, &mutations) { $0.remove(context) } }
-        for field in hash.removeAll(context, reports: change.producesMutations) {
+        if string != nil { modifyString(change, &mutations) { $0.removeChanges(coveredBy: context) } }
+        for field in hash.removeChanges(coveredBy: context, returningNames: change.producesMutations) {
             mutations.append(
                 hash[field]?.visibleValue(replicas).map { .setField(key, field: field, $0) }
                     ?? .removeField(key, field: field))
         }
-        list.removeAll(change, &mutations)
-        for member in members.removeAll(context, reports: change.producesMutations)
+        list.removeCoveredElements(change, &mutations)
+        for member in members.removeChanges(coveredBy: context, returningNames: change.producesMutations)
         where members[member] == nil {
             mutations.append(.removeMember(key, member))
         }
-        for member in scores.removeAll(context, reports: change.producesMutations) {
+        for member in scores.removeChanges(coveredBy: context, returningNames: change.producesMutations) {
             mutations.append(
                 scores[member]?.visibleValue(replicas).map { .setScore(key, member: member, $0) }
                     ?? .removeScored(key, member: member))
         }
-        for id in entries.removeAll(context, reports: change.producesMutations) {
+        for id in entries.removeChanges(coveredBy: context, returningNames: change.producesMutations) {
             mutations.append(
                 entries[id]?.visibleValue(replicas).map { .setEntry(key, id: id, $0) }
                     ?? .removeEntry(key, id: id))
         }
     }
 
-    private mutating func changeEntry(
-        _ id: ByteString, _ change: Change, _ mutations: inout [Mutation],
-        _ body: (inout Cell<ByteString>) -> Void
+    private mutating func modifyStreamEntry(
+        _ id: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = entries.change(id, change, { $0.visibleValue($1) }, body) else { return }
+        guard let value = entries.modifyCellReportingChange(id, change, { $0.visibleValue($1) }, body) else {
+            return
+        }
         mutations.append(value.map { .setEntry(key, id: id, $0) } ?? .removeEntry(key, id: id))
     }
 
-    private mutating func changeString(
-        _ change: Change, _ mutations: inout [Mutation], _ body: (inout Cell<ByteString>) -> Void
+    private mutating func modifyString(
+        _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let before = change.producesMutations ? string?.visibleValue(change.replicas) : nil
         var cell = string ?? .many(.init())
@@ -202,34 +214,38 @@ extension Entry.Contents {
         mutations.append(.setString(change.operation.key, value))
     }
 
-    private mutating func changeField(
-        _ field: ByteString, _ change: Change, _ mutations: inout [Mutation],
-        _ body: (inout Cell<ByteString>) -> Void
+    private mutating func modifyHashField(
+        _ field: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = hash.change(field, change, { $0.visibleValue($1) }, body) else { return }
+        guard let value = hash.modifyCellReportingChange(field, change, { $0.visibleValue($1) }, body) else {
+            return
+        }
         mutations.append(value.map { .setField(key, field: field, $0) } ?? .removeField(key, field: field))
     }
 
-    private mutating func changeScore(
-        _ member: ByteString, _ change: Change, _ mutations: inout [Mutation],
-        _ body: (inout Cell<Score>) -> Void
+    private mutating func modifyScore(
+        _ member: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ body: (inout CRDTCell<SortedSetScore>) -> Void
     ) {
         let key = change.operation.key
-        guard let score = scores.change(member, change, { $0.visibleValue($1) }, body) else { return }
+        guard let score = scores.modifyCellReportingChange(member, change, { $0.visibleValue($1) }, body)
+        else { return }
         mutations.append(
             score.map { .setScore(key, member: member, $0) } ?? .removeScored(key, member: member))
     }
 }
 
-extension CellCollection {
+extension CRDTCellCollection {
     /// Changes one cell.
     ///
     /// - Returns: The cell's new visible value, or `.some(nil)` if it has none; nil if that is unchanged, or the keyspace needs
     ///   no mutations.
-    fileprivate mutating func change<Shown: Equatable>(
-        _ name: ByteString, _ change: Change, _ shown: (Cell<Value>, ReplicaTable) -> Shown?,
-        _ body: (inout Cell<Value>) -> Void
+    fileprivate mutating func modifyCellReportingChange<Shown: Equatable>(
+        _ name: ByteString, _ change: OperationWithContext,
+        _ shown: (CRDTCell<Value>, ReplicaTable) -> Shown?,
+        _ body: (inout CRDTCell<Value>) -> Void
     ) -> Shown?? {
         let before = change.producesMutations ? self[name].flatMap { shown($0, change.replicas) } : nil
         self.modifyCell(name, body)
@@ -241,7 +257,7 @@ extension CellCollection {
 
 extension Mutation {
     /// The data type that the mutation changes; nil if it applies to the key as a whole.
-    var contentKind: ContentKind? {
+    var contentKind: RedisDataType? {
         switch self {
         case .delete, .expire, .deleteAll, .setExpiry, .large: nil
         case .setString, .editString, .addToString: .string

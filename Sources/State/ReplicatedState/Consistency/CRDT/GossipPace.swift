@@ -33,27 +33,33 @@ extension StateGossip {
     }
 
     /// Records a non-gossip message from a peer, and marks the peer as quiet. A quiet peer's liveness is checked without digests.
-    package mutating func markQuiet(_ id: InstanceID, at now: MonotonicTime) {
+    package mutating func markPeerQuiet(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
-        peers[index].recordMessage(at: now)
+        peers[index].recordMessageReceived(at: now)
     }
 
     /// Advances the round-robin positions, and returns the indices of the peers that are sent a digest in this round.
     mutating func selectDigestRecipients(_ digest: GossipMessage.Digest) -> Set<Int> {
         var turns = turns
         defer { self.turns = turns }
-        let loud = nextPeers(Limits.gossipDigestsMaximum, after: &turns.loud) { !$0.pace.isQuiet }
-        let changed = nextPeers(Limits.gossipFewPeers, after: &turns.changed) {
+        let loud = nextPeersInRotation(limit: Limits.gossipDigestsMaximum, after: &turns.loud) {
+            !$0.pace.isQuiet
+        }
+        let changed = nextPeersInRotation(limit: Limits.gossipFewPeers, after: &turns.changed) {
             $0.pace.isQuiet
                 && ($0.replica == nil || $0.pace.told != digest || $0.pace.reported != digest.version)
         }
         turns.idleRounds = (turns.idleRounds + 1) % max(Limits.gossipIdleRounds, peers.count / 2)
-        let idle = nextPeers(turns.idleRounds == 0 ? 1 : 0, after: &turns.idle) { $0.pace.isQuiet }
+        let idle = nextPeersInRotation(limit: turns.idleRounds == 0 ? 1 : 0, after: &turns.idle) {
+            $0.pace.isQuiet
+        }
         return Set(loud + changed + idle)
     }
 
-    private func nextPeers(_ most: Int, after last: inout InstanceID?, where isDue: (Peer) -> Bool) -> [Int] {
+    private func nextPeersInRotation(
+        limit most: Int, after last: inout InstanceID?, where isDue: (Peer) -> Bool
+    ) -> [Int] {
         let due: [Int] = peers.indices.filter { isDue(peers[$0]) }
         let first: Int? = due.firstIndex { last?.bytes.lexicographicallyPrecedes(peers[$0].id.bytes) ?? true }
         let chosen: [Int] = (0..<min(most, due.count)).map { due[((first ?? 0) + $0) % due.count] }
@@ -62,9 +68,9 @@ extension StateGossip {
     }
 
     /// Schedules retransmission of deltas, and relaying of other origins' deltas, if the peer lacks them and has made no progress.
-    mutating func scheduleRepairs(
-        _ index: Int, of replica: ReplicaID, at version: VersionVector, _ store: ReplicatedStore,
-        _ now: MonotonicTime
+    mutating func scheduleRetransmissions(
+        toPeerAt index: Int, replica: ReplicaID, version: VersionVector, store: ReplicatedStore,
+        now: MonotonicTime
     ) {
         let isCrowd: Bool = peers.count > fewPeers
         let isChecked: Bool = !isCrowd || peers[index].pace.checksAt <= now
@@ -72,18 +78,20 @@ extension StateGossip {
         statistics.retransmissions += again
         let direct = Set(peers.compactMap(\.replica))
         let isInTurn: Bool =
-            !isCrowd || shouldRelay(to: replica, as: store.replica, among: direct, peers[index].pace)
+            !isCrowd
+            || shouldRelay(
+                to: replica, as: store.replica, connectedReplicas: direct, pacing: peers[index].pace)
         var isStalled: Bool = again > 0
         for entry in store.version.entries where entry.replica != store.replica && entry.replica != replica {
-            if store.isSealed(entry.replica, for: version) {
-                peers[index].recordKnown(entry.replica, entry.counter)
+            if store.areSealedChangesCovered(of: entry.replica, by: version) {
+                peers[index].recordKnownChanges(of: entry.replica, upTo: entry.counter)
                 continue
             }
             guard peers[index].known[entry.replica] < entry.counter else { continue }
-            let stalls: Bool = isChecked && peers[index].isStalled(entry.replica)
+            let stalls: Bool = isChecked && peers[index].hasStalled(onOrigin: entry.replica)
             isStalled = isStalled || stalls
             if stalls && isInTurn || !direct.contains(entry.replica) {
-                peers[index].startRelaying(entry.replica)
+                peers[index].startRelayingDeltas(of: entry.replica)
             }
         }
         guard isChecked else { return }
@@ -96,7 +104,8 @@ extension StateGossip {
     /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. The replicas rank themselves by their
     /// id hashes, starting after the peer's hash.
     private func shouldRelay(
-        to peer: ReplicaID, as own: ReplicaID, among direct: Set<ReplicaID>, _ pace: PeerPacing
+        to peer: ReplicaID, as own: ReplicaID, connectedReplicas direct: Set<ReplicaID>,
+        pacing pace: PeerPacing
     )
         -> Bool
     {
@@ -107,7 +116,7 @@ extension StateGossip {
 }
 
 extension StateGossip.Peer {
-    mutating func recordMessage(at now: MonotonicTime) { (heardAt, pace.askedAt) = (now, nil) }
+    mutating func recordMessageReceived(at now: MonotonicTime) { (heardAt, pace.askedAt) = (now, nil) }
 }
 
 extension Limits {

@@ -23,10 +23,10 @@ extension StateGossip {
         var flights: [InFlightMessage] = []
         var inFlight = 0
         /// The progress in sending a delta that doesn't fit in one message. That delta is the next one of its origin.
-        var partial: GossipMessage.PartProgress?
+        var partial: GossipMessage.DeltaFragmentProgress?
         /// Whether a piece of a large delta has been acknowledged since the last digest.
         var hasProgressed = false
-        var assembly = DeltaReassembly()
+        var assembly = DeltaReassembler()
         /// Whether the peer has been notified, since its last digest, that the log lacks deltas that it needs.
         var isToldTruncated = false
         /// Whether the peer last reported that it rejects this replica's messages.
@@ -47,12 +47,12 @@ extension StateGossip {
 }
 
 extension StateGossip.Peer {
-    mutating func recordKnown(_ origin: ReplicaID, _ counter: UInt64) {
+    mutating func recordKnownChanges(of origin: ReplicaID, upTo counter: UInt64) {
         if known[origin] < counter { known[origin] = counter }
         if sent[origin] < counter { sent[origin] = counter }
     }
 
-    mutating func startRelaying(_ origin: ReplicaID) {
+    mutating func startRelayingDeltas(of origin: ReplicaID) {
         if !relays.contains(origin) {
             relays.append(origin)
             relays.sort()
@@ -60,7 +60,7 @@ extension StateGossip.Peer {
     }
 
     /// Returns whether the peer has made no progress on this origin's changes since the last check of its progress.
-    func isStalled(_ origin: ReplicaID) -> Bool {
+    func hasStalled(onOrigin origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
@@ -85,8 +85,10 @@ extension StateGossip.Peer {
         return again
     }
 
-    mutating func acknowledge(_ version: VersionVector, _ progress: GossipMessage.PartProgress?) {
-        for entry in version.entries { recordKnown(entry.replica, entry.counter) }
+    mutating func handleAcknowledgement(
+        _ version: VersionVector, _ progress: GossipMessage.DeltaFragmentProgress?
+    ) {
+        for entry in version.entries { recordKnownChanges(of: entry.replica, upTo: entry.counter) }
         flights.removeAll { flight in
             if known[flight.origin] >= flight.to { return true }
             guard let progress, let end = flight.end else { return false }
@@ -110,7 +112,7 @@ extension StateGossip {
             let before = peers[index].sent[origin]
             sendDeltas(origin, index, store, &effects)
             statistics.relayed += peers[index].sent[origin] &- before
-            if peers[index].sent[origin] >= store.counter(of: origin) {
+            if peers[index].sent[origin] >= store.lastSeenCounter(of: origin) {
                 peers[index].relays.removeAll { $0 == origin }
             }
         }
@@ -120,9 +122,9 @@ extension StateGossip {
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]
     ) {
         while peers[index].inFlight < Limits.gossipInFlightBytesMaximum,
-            peers[index].sent[origin] < store.counter(of: origin)
+            peers[index].sent[origin] < store.lastSeenCounter(of: origin)
         {
-            guard let records = store.records(of: origin, from: peers[index].sent[origin] + 1) else {
+            guard let records = store.loggedDeltas(of: origin, from: peers[index].sent[origin] + 1) else {
                 guard !peers[index].isToldTruncated else { return }
                 peers[index].isToldTruncated = true
                 return send(.truncated(origin), index, &effects)
@@ -145,23 +147,27 @@ extension StateGossip {
                 deltas = [first.bytes]
                 to = first.to
             }
-            recordInFlight(origin, to, nil, deltas.reduce(0) { $0 + $1.count }, index)
+            recordInFlightMessage(
+                origin: origin, lastCounter: to, pieceEnd: nil, byteCount: deltas.reduce(0) { $0 + $1.count },
+                peerIndex: index)
             peers[index].sent[origin] = to
             send(.deltas(deltas), index, &effects)
         }
     }
 
     private mutating func sendDeltaPiece(
-        _ record: DeltaLog.Record, _ origin: ReplicaID, _ index: Int, _ effects: inout [Effect]
+        _ record: DeltaLog.EncodedDelta, _ origin: ReplicaID, _ index: Int, _ effects: inout [Effect]
     ) {
-        var progress = GossipMessage.PartProgress(origin: origin, from: record.from, offset: 0)
+        var progress = GossipMessage.DeltaFragmentProgress(origin: origin, from: record.from, offset: 0)
         if let partial = peers[index].partial, partial.origin == origin, partial.from == record.from {
             progress = partial
         }
         let start = Int(progress.offset)
         let end = min(
             start + Limits.gossipMessageBytesMaximum - GossipMessage.overhead, record.bytes.count)
-        recordInFlight(origin, record.to, UInt64(end), end - start, index)
+        recordInFlightMessage(
+            origin: origin, lastCounter: record.to, pieceEnd: UInt64(end), byteCount: end - start,
+            peerIndex: index)
         progress.offset = UInt64(end)
         peers[index].partial = progress
         if end == record.bytes.count {
@@ -170,14 +176,15 @@ extension StateGossip {
         }
         send(
             .part(
-                GossipMessage.Part(
+                GossipMessage.DeltaFragment(
                     origin: origin, from: record.from, total: UInt64(record.bytes.count),
                     offset: UInt64(start), bytes: Array(record.bytes[start..<end]))),
             index, &effects)
     }
 
-    private mutating func recordInFlight(
-        _ origin: ReplicaID, _ to: UInt64, _ end: UInt64?, _ bytes: Int, _ index: Int
+    private mutating func recordInFlightMessage(
+        origin: ReplicaID, lastCounter to: UInt64, pieceEnd end: UInt64?, byteCount bytes: Int,
+        peerIndex index: Int
     ) {
         peers[index].flights.append(Peer.InFlightMessage(origin: origin, to: to, end: end, bytes: bytes))
         peers[index].inFlight += bytes
@@ -185,25 +192,27 @@ extension StateGossip {
 }
 
 extension ReplicatedStore {
-    func counter(of replica: ReplicaID) -> UInt64 { replicas.position(of: replica).map { seen[$0] } ?? 0 }
+    func lastSeenCounter(of replica: ReplicaID) -> UInt64 {
+        replicas.position(of: replica).map { seen[$0] } ?? 0
+    }
 
-    func records(of replica: ReplicaID, from counter: UInt64) -> ArraySlice<DeltaLog.Record>? {
-        replicas.position(of: replica).flatMap { log.records(of: $0, from: counter) }
+    func loggedDeltas(of replica: ReplicaID, from counter: UInt64) -> ArraySlice<DeltaLog.EncodedDelta>? {
+        replicas.position(of: replica).flatMap { log.records(ofOrigin: $0, fromCounter: counter) }
     }
 }
 
 /// Reassembles one delta at a time from its pieces. Pieces may arrive in any order within the sender's window.
-struct DeltaReassembly: Sendable {
+struct DeltaReassembler: Sendable {
     private(set) var bytes: [UInt8] = []
     private var origin: ReplicaID?
     private var from: UInt64 = 0
     private var total: UInt64 = 0
-    private var waiting: [GossipMessage.Part] = []
+    private var waiting: [GossipMessage.DeltaFragment] = []
 
     /// Adds a piece. Returns the whole delta once all its pieces have arrived, and nil until then.
-    mutating func add(_ part: GossipMessage.Part) -> [UInt8]? {
+    mutating func addFragment(_ part: GossipMessage.DeltaFragment) -> [UInt8]? {
         if origin != part.origin || from != part.from || total != part.total {
-            self = DeltaReassembly()
+            self = DeltaReassembler()
             origin = part.origin
             from = part.from
             total = part.total
@@ -221,7 +230,7 @@ struct DeltaReassembly: Sendable {
         }
         waiting.removeAll { $0.offset < UInt64(bytes.count) }
         guard UInt64(bytes.count) == total else { return nil }
-        defer { self = DeltaReassembly() }
+        defer { self = DeltaReassembler() }
         return bytes
     }
 }

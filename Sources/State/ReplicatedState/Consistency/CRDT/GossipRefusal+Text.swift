@@ -16,7 +16,7 @@ extension GossipRefusal: CustomStringConvertible {
     }
 }
 
-extension JoinError: CustomStringConvertible {
+extension DeltaApplicationError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .malformed(let error): "malformed change: \(error)"
@@ -59,7 +59,7 @@ extension PossiblyDeletedValues: CustomStringConvertible {
     }
 }
 
-extension ClockError: CustomStringConvertible {
+extension ClockSkewError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .ahead(let milliseconds, let bound):
@@ -68,7 +68,7 @@ extension ClockError: CustomStringConvertible {
     }
 }
 
-extension CompactError: CustomStringConvertible {
+extension CompactDecodingError: CustomStringConvertible {
     package var description: String {
         switch self {
         case .truncated(let offset): "truncated at byte \(offset)"

@@ -8,24 +8,24 @@ import Primitives
 
 struct IncomingStateTransfer: Sendable {
     let session: UInt64
-    var comparison: RangeComparison
-    @Boxed var state = StateImport()
+    var comparison: KeyRangeComparison
+    @Boxed var state = StateStreamDecoder()
     /// The number of contiguous bytes received so far.
     var offset: UInt64 = 0
     var asked: UInt64 = 0
     var progressAtTick: UInt64?
     var idleTicks = 0
-    var waiting: [GossipMessage.StatePiece] = []
+    var waiting: [GossipMessage.StateTransferChunk] = []
 
     var progress: UInt64 { comparison.round &+ offset }
 }
 
 struct OutgoingStateTransfer: Sendable {
     let session: UInt64
-    let ranges: StateRangeHashes
-    var taken: Set<KeyRange> = []
+    let ranges: KeyRangeHashIndex
+    var taken: Set<KeyHashRange> = []
     /// The export of the selected key ranges, which is created at the first request for the stream.
-    var export: StateExport?
+    var export: StateStreamEncoder?
     /// The unacknowledged pieces, which may have to be sent again. The first begins at `offset`.
     var pieces: [[UInt8]] = []
     var offset: UInt64 = 0
@@ -38,7 +38,7 @@ extension StateGossip {
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
     /// Handles the peer's report that its log lacks deltas of `origin`, by starting a state transfer if this replica needs them.
-    mutating func beginTransfer(
+    mutating func handleTruncatedLog(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         if store.hasAllChanges(of: origin) {
@@ -48,11 +48,13 @@ extension StateGossip {
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
         }
-        fetchState(index, store, now, &effects)
+        startStateTransfer(index, store, now, &effects)
     }
 
     /// Starts a state transfer from the peer, unless a transfer is already running.
-    mutating func fetchState(_ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]) {
+    mutating func startStateTransfer(
+        _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
+    ) {
         guard !peers.contains(where: { $0.fetch != nil }) else { return }
         sessions &+= 1
         // Include the time in the session id, so that sessions from before a restart aren't mistaken for this one.
@@ -60,7 +62,7 @@ extension StateGossip {
         name.combine(now.monotonic.nanoseconds)
         name.combine(sessions)
         let fetch = IncomingStateTransfer(
-            session: name.value, comparison: RangeComparison(StateRangeHashes(store)))
+            session: name.value, comparison: KeyRangeComparison(KeyRangeHashIndex(store)))
         peers[index].fetch = fetch
         sendTransferRequest(fetch, index, &effects)
     }
@@ -78,7 +80,7 @@ extension StateGossip {
         }
     }
 
-    mutating func tickTransfer(_ index: Int, _ effects: inout [Effect]) {
+    mutating func handleTransferTimer(_ index: Int, _ effects: inout [Effect]) {
         if var serve = peers[index].serve {
             serve.idleTicks += 1
             peers[index].serve = serve.idleTicks > 10 ? nil : serve
@@ -102,14 +104,14 @@ extension StateGossip {
         _ store: ReplicatedStore, _ effects: inout [Effect]
     ) {
         if peers[index].serve?.session != session, round == 1 {
-            peers[index].serve = OutgoingStateTransfer(session: session, ranges: StateRangeHashes(store))
+            peers[index].serve = OutgoingStateTransfer(session: session, ranges: KeyRangeHashIndex(store))
         }
         guard var serve = peers[index].serve, serve.session == session, serve.export == nil else { return }
         peers[index].serve = nil
         serve.idleTicks = 0
         var answers: [RangeHashReply] = []
         for question in questions {
-            let answer = serve.ranges.answer(question)
+            let answer = serve.ranges.reply(to: question)
             if answer == .taken { serve.taken.insert(question.range) }
             answers.append(answer)
         }
@@ -120,13 +122,15 @@ extension StateGossip {
         send(.rangesAnswered(session: session, round: round, answers), index, &effects)
     }
 
-    mutating func receiveAnswers(
+    mutating func handleRangeReplies(
         _ session: UInt64, _ round: UInt64, _ answers: [RangeHashReply], _ index: Int,
         _ effects: inout [Effect]
     ) {
         guard var fetch = peers[index].fetch, fetch.session == session else { return }
         peers[index].fetch = nil
-        if fetch.comparison.receive(answers, round: round) { sendTransferRequest(fetch, index, &effects) }
+        if fetch.comparison.handleReplies(answers, round: round) {
+            sendTransferRequest(fetch, index, &effects)
+        }
         peers[index].fetch = fetch
     }
 
@@ -140,7 +144,7 @@ extension StateGossip {
             serve.offset += UInt64(first.count)
             serve.pieces.removeFirst()
         }
-        serve.fillWindow(StateGossip.windowPieces, StateGossip.pieceBytes)
+        serve.fillSendWindow(pieceCount: StateGossip.windowPieces, pieceSize: StateGossip.pieceBytes)
         if serve.offset == offset {
             var start = offset
             for piece in serve.pieces {
@@ -151,8 +155,8 @@ extension StateGossip {
         peers[index].serve = serve
     }
 
-    mutating func receivePiece(
-        _ piece: GossipMessage.StatePiece, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
+    mutating func handleStateChunk(
+        _ piece: GossipMessage.StateTransferChunk, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         guard var fetch = peers[index].fetch, fetch.session == piece.session, piece.offset >= fetch.offset,
@@ -162,7 +166,7 @@ extension StateGossip {
         // Remove the transfer from the peer while it is modified, so that the growing import isn't copied.
         peers[index].fetch = nil
         fetch.waiting.append(piece)
-        do throws(CompactError) {
+        do throws(CompactDecodingError) {
             while let next = fetch.waiting.firstIndex(where: { $0.offset == fetch.offset }) {
                 let bytes = fetch.waiting.remove(at: next).bytes
                 fetch.offset += UInt64(bytes.count)
@@ -188,30 +192,34 @@ extension StateGossip {
         _ fetch: IncomingStateTransfer, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
-        do throws(JoinError) {
+        do throws(DeltaApplicationError) {
             // Abandon the import if a replica index was freed since the comparison, because a reused index would refer to the
             // wrong replica.
-            let held = fetch.comparison.unchangedState()
+            let held = fetch.comparison.unchangedPeerState()
             guard held.own.replicas.removals == store.replicas.removals else { return }
-            let (mutations, doubtful) = try store.merge(fetch.state, held, at: now)
+            let (mutations, doubtful) = try store.mergeImport(fetch.state, unchanged: held, at: now)
             effects.append(.reconciled)
             effects += doubtful.map { .kept($0) }
-            finishJoin(mutations, &store, now, &effects)
+            emitEffectsOfJoinedDeltas(mutations, &store, now, &effects)
         } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             return
         }
-        let digest = digest(store)
+        let digest = makeDigest(of: store)
         for peer in peers.indices { sendDigest(digest, wantsAnswer: true, peer, now, &effects) }
     }
 }
 
 extension OutgoingStateTransfer {
     /// Produces pieces until the window of unacknowledged pieces is full.
-    fileprivate mutating func fillWindow(_ count: Int, _ bytes: Int) {
-        var export = export ?? StateExport(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
+    fileprivate mutating func fillSendWindow(pieceCount count: Int, pieceSize bytes: Int) {
+        var export = export ?? StateStreamEncoder(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
         while pieces.count < count, !isFinished {
-            if let piece = export.next(bytes) { pieces.append(piece) } else { isFinished = true }
+            if let piece = export.nextChunk(maximumSize: bytes) {
+                pieces.append(piece)
+            } else {
+                isFinished = true
+            }
         }
         self.export = export
     }

@@ -1,7 +1,7 @@
 // The binary encoding of operations: a code, the key, and the code's operands. Replicas are encoded as their index in the delta's
 // table.
 
-extension Operation {
+extension CRDTOperation {
     private enum Code: UInt8 {
         case deleteAll = 0
         case delete, expire, setExpiry, persist
@@ -41,7 +41,7 @@ extension Operation {
         }
     }
 
-    private var resets: [ObservedSum] {
+    private var resets: [ObservedIncrementSum] {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),
             .setField(_, _, let resets), .removeField(_, let resets), .setScore(_, _, let resets),
@@ -51,15 +51,15 @@ extension Operation {
         }
     }
 
-    /// Encodes a `setString` operation that carries no `ObservedSum`. Produces the same bytes as `encode`.
-    static func encodeString(
+    /// Encodes a `setString` operation that carries no `ObservedIncrementSum`. Produces the same bytes as `encode`.
+    static func encodeSetString(
         _ key: ByteString, isFresh: Bool, _ value: ByteString, into out: inout CompactWriter
     ) {
         let head = Code.setString.rawValue | (isFresh ? freshBit : 0)
         guard key.count < 0x80, value.count < 0x80 else {
-            out.byte(head)
-            out.string(key)
-            return out.string(value)
+            out.writeByte(head)
+            out.writeString(key)
+            return out.writeString(value)
         }
         // Assemble short strings in a temporary buffer, so that the output is appended to only once.
         let count = 3 + key.count + value.count
@@ -80,124 +80,125 @@ extension Operation {
 
     func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
         let resets = resets
-        out.byte(
-            code.rawValue | (isFresh ? Operation.freshBit : 0) | (resets.isEmpty ? 0 : Operation.resetsBit))
-        if code.hasKey { out.string(key) }
+        out.writeByte(
+            code.rawValue | (isFresh ? CRDTOperation.freshBit : 0)
+                | (resets.isEmpty ? 0 : CRDTOperation.resetsBit))
+        if code.hasKey { out.writeString(key) }
         switch action {
         case .deleteAll, .delete, .expire, .begin: break
-        case .setExpiry(let time): if let time { out.signed(time) }
-        case .setString(let value, _): out.string(value)
+        case .setExpiry(let time): if let time { out.writeSignedVarint(time) }
+        case .setString(let value, _): out.writeString(value)
         case .addToString(let increment): increment.encode(into: &out, table, isFloating: false)
         case .setField(let field, let value, _):
-            out.string(field)
-            out.string(value)
+            out.writeString(field)
+            out.writeString(value)
         case .addToField(let field, let increment):
-            out.string(field)
+            out.writeString(field)
             increment.encode(into: &out, table, isFloating: false)
         case .setEntry(let id, let value):
-            out.string(id)
-            out.string(value)
+            out.writeString(id)
+            out.writeString(value)
         case .removeField(let name, _), .addMember(let name), .removeMember(let name),
             .removeScored(let name, _), .removeEntry(let name):
-            out.string(name)
+            out.writeString(name)
         case .setScore(let member, let score, _):
-            out.string(member)
-            out.fixedUInt64(score)
+            out.writeString(member)
+            out.writeFixedUInt64(score)
         case .addToScore(let member, let increment):
-            out.string(member)
+            out.writeString(member)
             increment.encode(into: &out, table, isFloating: true)
         case .insert(let path, let values):
             path.encode(into: &out, table)
-            out.unsigned(UInt64(values.count))
-            for value in values { out.string(value) }
+            out.writeVarint(UInt64(values.count))
+            for value in values { out.writeString(value) }
         case .setElement(let path, let value):
             path.encode(into: &out, table)
-            out.string(value)
+            out.writeString(value)
         case .removeElements(let paths):
-            out.unsigned(UInt64(paths.count))
+            out.writeVarint(UInt64(paths.count))
             for path in paths { path.encode(into: &out, table) }
         case .seal(let dot): dot.encode(into: &out, table)
         }
         guard !resets.isEmpty else { return }
-        out.unsigned(UInt64(resets.count))
+        out.writeVarint(UInt64(resets.count))
         for reset in resets { reset.encode(into: &out, table) }
     }
 
-    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
+    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
         let start = reader.offset
-        let head = try reader.byte()
+        let head = try reader.readByte()
         guard let code = Code(rawValue: head & 0x3F) else {
             throw .unknown(what: "operation", value: UInt64(head & 0x3F))
         }
-        let key = code.hasKey ? try reader.string() : ByteString([])
-        var action = try Operation.decodeAction(of: code, &reader, table)
-        if head & Operation.resetsBit != 0 {
-            let count = try reader.count(of: "resets", least: 4)
+        let key = code.hasKey ? try reader.readString() : ByteString([])
+        var action = try CRDTOperation.decodeAction(of: code, &reader, table)
+        if head & CRDTOperation.resetsBit != 0 {
+            let count = try reader.readItemCount(of: "resets", minimumItemSize: 4)
             guard count > 0 else { throw .notCanonical(at: start) }
-            var resets: [ObservedSum] = []
-            for _ in 0..<count { resets.append(try ObservedSum(from: &reader, table)) }
-            guard let with = action.with(resets) else { throw .notCanonical(at: start) }
+            var resets: [ObservedIncrementSum] = []
+            for _ in 0..<count { resets.append(try ObservedIncrementSum(from: &reader, table)) }
+            guard let with = action.withObservedSums(resets) else { throw .notCanonical(at: start) }
             action = with
         }
-        self.init(key: key, isFresh: head & Operation.freshBit != 0, action: action)
+        self.init(key: key, isFresh: head & CRDTOperation.freshBit != 0, action: action)
     }
 
     private static func decodeAction(
         of code: Code, _ reader: inout CompactReader, _ table: [ReplicaID]
-    ) throws(CompactError) -> Action {
+    ) throws(CompactDecodingError) -> Action {
         switch code {
         case .deleteAll: .deleteAll([])
         case .delete: .delete([])
         case .expire: .expire([])
-        case .setExpiry: .setExpiry(try reader.signed())
+        case .setExpiry: .setExpiry(try reader.readSignedVarint())
         case .persist: .setExpiry(nil)
-        case .setString: .setString(try reader.string(), [])
-        case .addToString: .addToString(try Increment(from: &reader, table, isFloating: false))
-        case .setField: .setField(try reader.string(), try reader.string(), [])
+        case .setString: .setString(try reader.readString(), [])
+        case .addToString: .addToString(try SumIncrement(from: &reader, table, isFloating: false))
+        case .setField: .setField(try reader.readString(), try reader.readString(), [])
         case .addToField:
-            .addToField(try reader.string(), try Increment(from: &reader, table, isFloating: false))
-        case .removeField: .removeField(try reader.string(), [])
-        case .addMember: .addMember(try reader.string())
-        case .removeMember: .removeMember(try reader.string())
-        case .setScore: .setScore(try reader.string(), try reader.score(), [])
+            .addToField(try reader.readString(), try SumIncrement(from: &reader, table, isFloating: false))
+        case .removeField: .removeField(try reader.readString(), [])
+        case .addMember: .addMember(try reader.readString())
+        case .removeMember: .removeMember(try reader.readString())
+        case .setScore: .setScore(try reader.readString(), try reader.readScoreBits(), [])
         case .addToScore:
-            .addToScore(try reader.string(), try Increment(from: &reader, table, isFloating: true))
-        case .removeScored: .removeScored(try reader.string(), [])
+            .addToScore(try reader.readString(), try SumIncrement(from: &reader, table, isFloating: true))
+        case .removeScored: .removeScored(try reader.readString(), [])
         case .insert: try decodeInsertion(&reader, table)
-        case .setElement: .setElement(try ListPath(from: &reader, table), try reader.string())
+        case .setElement: .setElement(try GlobalListPosition(from: &reader, table), try reader.readString())
         case .removeElements: .removeElements(try decodePaths(&reader, table))
         case .seal: .seal(try Dot(from: &reader, table))
         case .begin: .begin
-        case .setEntry: .setEntry(try reader.string(), try reader.string())
-        case .removeEntry: .removeEntry(try reader.string())
+        case .setEntry: .setEntry(try reader.readString(), try reader.readString())
+        case .removeEntry: .removeEntry(try reader.readString())
         }
     }
 
     private static func decodeInsertion(
         _ reader: inout CompactReader, _ table: [ReplicaID]
-    ) throws(CompactError) -> Action {
-        let path = try ListPath(from: &reader, table)
-        let count = try reader.count(of: "elements")
+    ) throws(CompactDecodingError) -> Action {
+        let path = try GlobalListPosition(from: &reader, table)
+        let count = try reader.readItemCount(of: "elements")
         guard count > 0 else { throw .notCanonical(at: reader.offset) }
         var values: [ByteString] = []
         values.reserveCapacity(count)
-        for _ in 0..<count { values.append(try reader.string()) }
+        for _ in 0..<count { values.append(try reader.readString()) }
         return .insert(path, values)
     }
 
     private static func decodePaths(
         _ reader: inout CompactReader, _ table: [ReplicaID]
-    ) throws(CompactError) -> [ListPath] {
-        let count = try reader.count(of: "elements")
-        var paths: [ListPath] = []
-        for _ in 0..<count { paths.append(try ListPath(from: &reader, table)) }
+    ) throws(CompactDecodingError) -> [GlobalListPosition] {
+        let count = try reader.readItemCount(of: "elements")
+        var paths: [GlobalListPosition] = []
+        for _ in 0..<count { paths.append(try GlobalListPosition(from: &reader, table)) }
         return paths
     }
 }
 
-extension Operation.Action {
+extension CRDTOperation.Action {
     /// Returns the action with these observed sums, or nil if this kind of action can't carry any.
-    fileprivate func with(_ resets: [ObservedSum]) -> Operation.Action? {
+    fileprivate func withObservedSums(_ resets: [ObservedIncrementSum]) -> CRDTOperation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)
         case .delete: .delete(resets)
@@ -216,88 +217,92 @@ extension Operation.Action {
 
 extension Dot {
     func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
-        out.unsigned(UInt64(table.firstIndex(of: replica) ?? 0))
-        out.unsigned(counter)
+        out.writeVarint(UInt64(table.firstIndex(of: replica) ?? 0))
+        out.writeVarint(counter)
     }
 
-    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
-        let index = try reader.unsigned()
+    init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
+        let index = try reader.readVarint()
         guard index < UInt64(table.count) else { throw .unknown(what: "replica", value: index) }
-        self.init(table[Int(index)], try reader.counter())
+        self.init(table[Int(index)], try reader.readChangeCounter())
     }
 }
 
 extension CompactReader {
-    mutating func counter() throws(CompactError) -> UInt64 {
-        let counter = try unsigned()
+    mutating func readChangeCounter() throws(CompactDecodingError) -> UInt64 {
+        let counter = try readVarint()
         guard counter > 0, counter <= LocalDot.counterMaximum else {
             throw .tooLarge(what: "counter", count: counter)
         }
         return counter
     }
 
-    mutating func score() throws(CompactError) -> UInt64 {
-        let bits = try fixedUInt64()
+    mutating func readScoreBits() throws(CompactDecodingError) -> UInt64 {
+        let bits = try readFixedUInt64()
         guard !Double(bitPattern: bits).isNaN else { throw .unknown(what: "score", value: bits) }
         return bits
     }
 }
 
-extension ObservedSum {
+extension ObservedIncrementSum {
     fileprivate func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
         start.encode(into: &out, table)
-        out.unsigned(last)
-        out.fixedUInt64(total)
+        out.writeVarint(last)
+        out.writeFixedUInt64(total)
     }
 
-    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
+    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
         start = try Dot(from: &reader, table)
-        last = try reader.counter()
-        total = try reader.fixedUInt64()
+        last = try reader.readChangeCounter()
+        total = try reader.readFixedUInt64()
     }
 }
 
-extension Increment {
+extension SumIncrement {
     fileprivate func encode(into out: inout CompactWriter, _ table: [ReplicaID], isFloating: Bool) {
-        out.unsigned(start << 1 | (base == nil ? 0 : 1))
+        out.writeVarint(start << 1 | (base == nil ? 0 : 1))
         base?.encode(into: &out, table)
         for bits in [amount, before] {
-            if isFloating { out.fixedUInt64(bits) } else { out.signed(Int64(bitPattern: bits)) }
+            if isFloating {
+                out.writeFixedUInt64(bits)
+            } else {
+                out.writeSignedVarint(Int64(bitPattern: bits))
+            }
         }
     }
 
     fileprivate init(
         from reader: inout CompactReader, _ table: [ReplicaID], isFloating: Bool
-    ) throws(CompactError) {
-        let head = try reader.unsigned()
+    ) throws(CompactDecodingError) {
+        let head = try reader.readVarint()
         start = head >> 1
         guard start > 0, start <= LocalDot.counterMaximum else {
             throw .tooLarge(what: "counter", count: start)
         }
         base = head & 1 == 0 ? nil : try Dot(from: &reader, table)
-        amount = isFloating ? try reader.score() : UInt64(bitPattern: try reader.signed())
-        before = isFloating ? try reader.score() : UInt64(bitPattern: try reader.signed())
+        amount = isFloating ? try reader.readScoreBits() : UInt64(bitPattern: try reader.readSignedVarint())
+        before = isFloating ? try reader.readScoreBits() : UInt64(bitPattern: try reader.readSignedVarint())
     }
 }
 
-extension ListPath {
+extension GlobalListPosition {
     fileprivate func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
-        out.unsigned(UInt64(steps.count))
+        out.writeVarint(UInt64(steps.count))
         for step in steps {
-            out.signed(step.digit)
+            out.writeSignedVarint(step.digit)
             step.dot.encode(into: &out, table)
-            out.unsigned(step.offset)
+            out.writeVarint(step.offset)
         }
     }
 
-    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactError) {
-        let count = try reader.count(of: "steps", least: 4)
+    fileprivate init(from reader: inout CompactReader, _ table: [ReplicaID]) throws(CompactDecodingError) {
+        let count = try reader.readItemCount(of: "steps", minimumItemSize: 4)
         guard count > 0 else { throw .notCanonical(at: reader.offset) }
         steps = []
         for _ in 0..<count {
-            let digit = try reader.signed()
+            let digit = try reader.readSignedVarint()
             let dot = try Dot(from: &reader, table)
-            steps.append(Step(digit: digit, dot: dot, offset: try reader.unsigned()))
+            steps.append(Step(digit: digit, dot: dot, offset: try reader.readVarint()))
         }
     }
 }

@@ -36,7 +36,7 @@ struct ReplicaTable: Sendable {
     }
 
     /// Frees a replica's index. No dot (change id) of that replica may still be in use.
-    mutating func remove(_ index: Int) {
+    mutating func removeReplica(at index: Int) {
         positions[names[index]] = nil
         names[index] = ReplicaTable.nobody
         free.append(index)
@@ -46,7 +46,7 @@ struct ReplicaTable: Sendable {
     /// The number of replicas.
     var count: Int { positions.count }
 
-    mutating func rename(_ index: Int, _ replica: ReplicaID) {
+    mutating func renameReplica(at index: Int, to replica: ReplicaID) {
         positions[names[index]] = nil
         names[index] = replica
         positions[replica] = index
@@ -62,8 +62,8 @@ struct ReplicaTable: Sendable {
 
     /// Returns whether a value wins over a concurrent one. Unless the value type decides, the later wins, and on a tie the one
     /// from the lower replica id.
-    func prefers<Value>(_ one: Register<Value>, to other: Register<Value>) -> Bool {
-        if let decided = one.value.winsOver(other.value) { return decided }
+    func winsConflict<Value>(_ one: TimestampedValue<Value>, against other: TimestampedValue<Value>) -> Bool {
+        if let decided = one.value.precedenceOverConcurrent(other.value) { return decided }
         if one.time != other.time { return one.time > other.time }
         return names[one.dot.replica] < names[other.dot.replica]
     }

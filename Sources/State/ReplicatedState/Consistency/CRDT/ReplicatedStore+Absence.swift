@@ -29,14 +29,14 @@ struct AbsentReplicas: Sendable {
     private(set) var away: Set<Int> = []
     var farewells: [ReplicaID: ShutdownNotice] = [:]
 
-    mutating func update(_ absent: [Int], at time: MonotonicTime) {
+    mutating func updateAbsentIndices(_ absent: [Int], at time: MonotonicTime) {
         var now: [Int: MonotonicTime] = [:]
         for position in absent { now[position] = since[position] ?? time }
         since = now
         away = Set(now.filter { time - $0.value >= Limits.replicaReturnDuration }.keys)
     }
 
-    mutating func forget(_ index: Int) {
+    mutating func forgetReplica(at index: Int) {
         since[index] = nil
         away.remove(index)
     }
@@ -44,11 +44,11 @@ struct AbsentReplicas: Sendable {
 
 extension ReplicatedStore {
     /// Updates which replicas are absent. `present` lists the replicas that are reachable now.
-    package mutating func updatePresence(present: [ReplicaID], at time: MonotonicTime) {
+    package mutating func updateReplicaPresence(present: [ReplicaID], at time: MonotonicTime) {
         let absent = standings.indices.dropFirst().filter {
-            isLive($0) && !present.contains(replicas.names[$0])
+            isLive(replicaAt: $0) && !present.contains(replicas.names[$0])
         }
-        absences.update(absent, at: time)
+        absences.updateAbsentIndices(absent, at: time)
     }
 
     // MARK: Clean shutdowns
@@ -64,7 +64,7 @@ extension ReplicatedStore {
 
     /// Records a replica's announcement that it is shutting down, and that `counter` is its last change.
     mutating func recordShutdownNotice(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
-        guard let position = replicas.position(of: replica), position != 0, isLive(position),
+        guard let position = replicas.position(of: replica), position != 0, isLive(replicaAt: position),
             absences.farewells[replica]?.counter != counter
         else { return }
         absences.farewells[replica] = AbsentReplicas.ShutdownNotice(counter: counter, time: time)
@@ -73,12 +73,13 @@ extension ReplicatedStore {
     /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived.
     ///
     /// - Returns: their ids, for the durable log.
-    mutating func closeShutDownReplicas(at time: MonotonicTime) -> [ReplicaID] {
+    mutating func markShutDownReplicasAsLeft(at time: MonotonicTime) -> [ReplicaID] {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
             // Discard the shutdown notice if the replica is no longer live, has a later epoch, or has made changes since the notice.
-            guard let position = replicas.position(of: name), isLive(position), isLatestEpoch(position),
+            guard let position = replicas.position(of: name), isLive(replicaAt: position),
+                isLatestEpoch(replicaAt: position),
                 seen[position] <= farewell.counter
             else {
                 absences.farewells[name] = nil
@@ -88,7 +89,7 @@ extension ReplicatedStore {
                 seen[position] == farewell.counter
             else { continue }
             absences.farewells[name] = nil
-            markLeft(position)
+            markReplicaAsLeft(at: position)
             ended.append(name)
         }
         return ended
@@ -96,19 +97,19 @@ extension ReplicatedStore {
 
     /// Replays a replica's clean shutdown from the durable log.
     mutating func replayShutdown(of replica: ReplicaID) {
-        if let position = replicas.position(of: replica), position != 0, isLive(position) {
-            markLeft(position)
+        if let position = replicas.position(of: replica), position != 0, isLive(replicaAt: position) {
+            markReplicaAsLeft(at: position)
         }
     }
 
     /// The replicas that have shut down cleanly, with their numbers of changes. Some peers may not know of their shutdown yet.
     var shutDownReplicas: [(name: ReplicaID, counter: UInt64)] {
-        standings.indices.dropFirst().filter { standings[$0] == .left && mayReturn($0) }
+        standings.indices.dropFirst().filter { standings[$0] == .left && mayRejoin(replicaAt: $0) }
             .map { (name: replicas.names[$0], counter: seen[$0]) }.sorted { $0.name < $1.name }
     }
 
     /// Returns whether `peer` is known to have stopped accepting changes from `replica`.
-    func knows(_ peer: ReplicaID, endOf replica: ReplicaID) -> Bool {
+    func hasPeer(_ peer: ReplicaID, stoppedAccepting replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: peer), let other = replicas.position(of: replica) else {
             return false
         }
@@ -118,14 +119,15 @@ extension ReplicatedStore {
     // MARK: Latest epochs of departed replicas
 
     /// Whether no later epoch of the replica is known.
-    private func isLatestEpoch(_ index: Int) -> Bool {
+    private func isLatestEpoch(replicaAt index: Int) -> Bool {
         let name = replicas.names[index]
-        return !replicas.names.contains { name.isSucceeded(by: $0) }
+        return !replicas.names.contains { name.isEarlierEpoch(of: $0) }
     }
 
     /// Returns whether the replica has left without being removed permanently, so that it may return in a new epoch.
-    func mayReturn(_ index: Int) -> Bool {
-        guard index != 0, isLatestEpoch(index), !removed.contains(replicas.names[index].hash) else {
+    func mayRejoin(replicaAt index: Int) -> Bool {
+        guard index != 0, isLatestEpoch(replicaAt: index), !removed.contains(replicas.names[index].hash)
+        else {
             return false
         }
         switch standings[index] {
@@ -137,7 +139,7 @@ extension ReplicatedStore {
     }
 
     /// Whether no other epoch of the replica is known here.
-    func isOnlyKnownEpoch(_ index: Int) -> Bool {
+    func isOnlyKnownEpoch(replicaAt index: Int) -> Bool {
         let hash = replicas.names[index].hash
         return replicas.names.count { $0.hash == hash } == 1
     }

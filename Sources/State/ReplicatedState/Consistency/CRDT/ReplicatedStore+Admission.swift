@@ -9,14 +9,14 @@ extension ReplicatedStore {
     }
 
     /// Throws unless the digest's sender may be accepted as a peer, and then registers the replicas that the digest lists.
-    mutating func admit(_ digest: GossipMessage.Digest) throws(JoinError) {
+    mutating func admitSender(of digest: GossipMessage.Digest) throws(DeltaApplicationError) {
         let replica = digest.replica
         // Reject a peer with this replica's own name, such as a copy of its directory, because both would use the same dot (id)
         // for different changes.
         guard replica.hash != self.replica.hash else { throw .impostor(self.replica) }
         guard !isForgotten(replica) else { throw .sealed(replica) }
         if let position = replicas.position(of: replica) {
-            guard isLive(position) else { throw .sealed(replica) }
+            guard isLive(replicaAt: position) else { throw .sealed(replica) }
         } else if replicas.names.contains(where: { $0.hash == replica.hash }) {
             let isBehind =
                 digest.lastSeal < horizon && digest.version.entries.contains { isUnknown($0.replica) }
@@ -35,7 +35,8 @@ extension ReplicatedStore {
     func highestConflictingEpoch(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
-            replica.isSucceeded(by: $0.replica) || $0.replica == replica && $0.counter > counter(of: replica)
+            replica.isEarlierEpoch(of: $0.replica)
+                || $0.replica == replica && $0.counter > lastSeenCounter(of: replica)
         }.map(\.replica.epoch).max()
     }
 
@@ -45,8 +46,8 @@ extension ReplicatedStore {
     }
 
     /// Registers every replica that a digest lists.
-    private mutating func registerReplicas(_ digest: GossipMessage.Digest) throws(JoinError) {
-        guard intern(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
+    private mutating func registerReplicas(_ digest: GossipMessage.Digest) throws(DeltaApplicationError) {
+        guard registerReplica(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
             // Skip a replica that this store has forgotten: its id is unknown here, but the change that sealed it was seen.
             if let seal = digest.seals.first(where: { $0.replica == entry.replica }),
@@ -54,18 +55,18 @@ extension ReplicatedStore {
             {
                 continue
             }
-            guard intern(entry.replica) != nil else { throw .tooManyReplicas(entry.replica) }
+            guard registerReplica(entry.replica) != nil else { throw .tooManyReplicas(entry.replica) }
         }
     }
 
     /// Whether changes from this replica are accepted.
-    func isAdmitted(_ replica: ReplicaID?) -> Bool {
+    func acceptsChanges(from replica: ReplicaID?) -> Bool {
         guard let replica, let position = replicas.position(of: replica) else { return false }
-        return isLive(position)
+        return isLive(replicaAt: position)
     }
 
     /// Returns whether the version vector implies all of a sealed replica's changes, even if it doesn't list them.
-    func isSealed(_ replica: ReplicaID, for version: VersionVector) -> Bool {
+    func areSealedChangesCovered(of replica: ReplicaID, by version: VersionVector) -> Bool {
         guard let position = replicas.position(of: replica), case .sealed(let by, _, _) = standings[position]
         else {
             return false
@@ -94,7 +95,9 @@ extension ReplicatedStore {
 
 extension ReplicatedStore {
     /// Registers the replicas of an imported state, and returns their local indices, with 0 for unused entries.
-    mutating func intern(_ head: StateImport.Head) throws(JoinError) -> [Int] {
+    mutating func registerImportedReplicas(_ head: StateStreamDecoder.Header) throws(DeltaApplicationError)
+        -> [Int]
+    {
         let horizon = horizon
         var positions: [Int] = []
         for (index, name) in head.replicas.enumerated() {
@@ -105,14 +108,14 @@ extension ReplicatedStore {
             }
             let isOld = isForgotten(name)
             let isNew = replicas.position(of: name) == nil
-            guard let position = intern(name) else { throw .tooManyReplicas(name) }
+            guard let position = registerReplica(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
             guard isNew || position != 0 && standings[position].wasForgottenEarlier else { continue }
             // Determine whether this store had seen all of the replica's changes and then forgotten it, rather than never having
             // seen it.
             var wasSeen: Bool = isOld || !isNew
             var counter: UInt64 = head.seen[index]
-            var time = HybridTime(raw: 0)
+            var time = HybridTimestamp(raw: 0)
             switch standing {
             case .retired(let sealTime):
                 time = sealTime
@@ -129,7 +132,7 @@ extension ReplicatedStore {
             case .live, .left, .free: break
             }
             if wasSeen || standing.isRetired {
-                markRetired(position, isOld || !isNew ? HybridTime(raw: 0) : time)
+                markReplicaAsRetired(at: position, sealTime: isOld || !isNew ? HybridTimestamp(raw: 0) : time)
             }
             if wasSeen { seen[position] = counter }
         }
@@ -137,7 +140,7 @@ extension ReplicatedStore {
     }
 
     /// Returns the imported state's counters, indexed by this store's replica indices.
-    func counters(of head: StateImport.Head, _ positions: [Int]) -> [UInt64] {
+    func importedCounters(from head: StateStreamDecoder.Header, localIndices positions: [Int]) -> [UInt64] {
         var theirs = [UInt64](repeating: 0, count: seen.count)
         for (index, position) in positions.enumerated() where head.standings[index] != .free {
             theirs[position] = head.seen[index]
@@ -149,7 +152,8 @@ extension ReplicatedStore {
         }
         for (index, standing) in standings.enumerated() where !positions.contains(index) || index == 0 {
             switch standing {
-            case .sealed(let by, _, _): if covers(theirs, by) { theirs[index] = seen[index] }
+            case .sealed(let by, _, _):
+                if isCovered(byCounters: theirs, dot: by) { theirs[index] = seen[index] }
             case .retired(let time):
                 // Check the sender's horizon (its cutoff for forgotten replicas). Having seen a later seal doesn't prove that the
                 // sender has these changes, because two groups of replicas may have sealed independently.
@@ -166,24 +170,24 @@ extension ReplicatedStore {
     }
 
     /// Adopts the sender's knowledge of departed replicas and of each replica's causal context. Called after the contents are merged.
-    mutating func adoptReplicaStatuses(_ head: StateImport.Head, _ positions: [Int]) {
+    mutating func adoptReplicaStatuses(_ head: StateStreamDecoder.Header, _ positions: [Int]) {
         for (index, position) in positions.enumerated() where head.standings[index] != .free && position != 0
         {
             if standings[position].isRetired { continue }
             switch (head.standings[index], standings[position]) {
-            case (.retired(let time), _): markRetired(position, time)
+            case (.retired(let time), _): markReplicaAsRetired(at: position, sealTime: time)
             case (.sealed(let by, let counter, let time), .live),
                 (.sealed(let by, let counter, let time), .left):
                 let by = LocalDot(positions[by.replica], by.counter)
                 standings[position] = .sealed(by: by, at: counter, time: time)
-            case (.left, .live): markLeft(position)
+            case (.left, .live): markReplicaAsLeft(at: position)
             default: break
             }
         }
         for (index, position) in positions.enumerated() where head.standings[index].hasContext {
             for (other, counter) in head.contexts[index].enumerated()
             where head.standings[other] != .free && !head.standings[other].wasForgottenEarlier {
-                raiseContext(of: position, positions[other], to: counter)
+                raiseCausalContext(of: position, forOrigin: positions[other], to: counter)
             }
         }
         lastSeal = max(lastSeal, head.lastSeal)
@@ -193,14 +197,14 @@ extension ReplicatedStore {
             guard standings[index].hasContext else { continue }
             // Retire an epoch that the sender has forgotten. All replicas had seen that epoch's changes, even if this replica
             // lost that knowledge in a crash.
-            if head.hasForgotten(name) { markRetired(index, HybridTime(raw: 0)) }
+            if head.hasForgotten(name) { markReplicaAsRetired(at: index, sealTime: HybridTimestamp(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }
         markSupersededEpochs()
     }
 }
 
-extension StateImport.Head {
+extension StateStreamDecoder.Header {
     /// Returns whether the sender has retired this epoch of the replica, or a later one, and has dropped its id.
     func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }

@@ -6,18 +6,18 @@ extension ReplicatedStore {
     /// Writes the pending amendments (follow-up changes that resolve conflicts).
     ///
     /// - Returns: the mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
-    package mutating func writeAmendments(at now: Now) -> [Mutation]? {
+    package mutating func writePendingAmendments(at now: Now) -> [Mutation]? {
         guard !amendments.isEmpty, !isRestoring, mutant != .neverAmends else { return nil }
         let found = amendments
         amendments = [:]
-        var draft = newDraft(at: now)
+        var draft = makeDeltaDraft(at: now)
         var mutations: [Mutation] = []
         for key in found.keys.sorted() {
             // Skip keys that no longer have an entry, or that have expired locally.
             guard let amendment = found[key], let entry = entries[key], !entry.isExpiredLocally else {
                 continue
             }
-            writeAmendments(key, amendment, entry.kind, &draft, &mutations)
+            writeAmendment(key, amendment, entry.kind, &draft, &mutations)
         }
         let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
@@ -25,8 +25,8 @@ extension ReplicatedStore {
         return isAny ? mutations : nil
     }
 
-    private mutating func writeAmendments(
-        _ key: ByteString, _ amendment: Amendment, _ kind: ContentKind?, _ draft: inout DeltaDraft,
+    private mutating func writeAmendment(
+        _ key: ByteString, _ amendment: ConflictAmendment, _ kind: RedisDataType?, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
         if case .returns(let shown, let expiry) = amendment {
@@ -42,7 +42,9 @@ extension ReplicatedStore {
             guard entries[key]?.contents.expiry == nil else { return }
             setExpiry(of: key, time, &draft, &mutations)
             guard time.milliseconds < draft.now.wall.milliseconds else { return }
-            perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+                &draft)
             mutations.append(.expire(key))
         case .persists: setExpiry(of: key, .never, &draft, &mutations)
         case .lasts(let time): setExpiry(of: key, time, &draft, &mutations)
@@ -51,39 +53,43 @@ extension ReplicatedStore {
             var shown: [Mutation] = []
             contents.appendCreationMutations(old, of: key, replicas, &shown)
             let expiry = contents.visibleExpiry(replicas)
-            perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+                &draft)
             restoreContents(key, shown, expiry, &draft, &mutations)
         case .lastID(let id):
             guard kind == .stream else { return }
-            perform(Operation(key: key, action: .setEntry(EntryID.least.bytes, id)), &draft)
+            applyLocalOperation(CRDTOperation(key: key, action: .setEntry(EntryID.least.bytes, id)), &draft)
             mutations.append(.setEntry(key, id: EntryID.least.bytes, id))
-        case .moves(let entries): for entry in entries { reassignEntryID(entry, of: key, &draft, &mutations) }
-        case .yields: withdrawReimported(key, &draft, &mutations)
+        case .moves(let entries):
+            for entry in entries { reassignStreamEntryID(entry, of: key, &draft, &mutations) }
+        case .yields: withdrawReimportedValues(key, &draft, &mutations)
         }
     }
 
     private mutating func setExpiry(
-        of key: ByteString, _ expiry: Expiry, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
+        of key: ByteString, _ expiry: KeyExpiry, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
     ) {
-        perform(Operation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
+        applyLocalOperation(CRDTOperation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         mutations.append(.setExpiry(key, expiry.time))
     }
 
     /// Writes again the parts of the given contents that the key has lost.
     private mutating func restoreContents(
-        _ key: ByteString, _ shown: [Mutation], _ expiry: Expiry, _ draft: inout DeltaDraft,
+        _ key: ByteString, _ shown: [Mutation], _ expiry: KeyExpiry, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
         for mutation in shown {
             if case .insertElements(_, _, let elements) = mutation {
-                for missing in insertionsToRestore(elements, in: key) { commit(missing, &draft) }
-            } else if !hasWrittenValue(mutation) {
-                commit(mutation, &draft)
+                for missing in insertionsToRestore(elements, in: key) { commitMutation(missing, &draft) }
+            } else if !hasWrittenValue(for: mutation) {
+                commitMutation(mutation, &draft)
             }
         }
         let time = entries[key]?.contents.expiry?.winningRegister(replicas)?.value
         if time.map({ $0.milliseconds < expiry.milliseconds }) ?? (expiry != .never) {
-            perform(Operation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         }
         appendFullContents(key, &mutations)
     }
@@ -98,15 +104,15 @@ extension ReplicatedStore {
     }
 
     /// Returns whether the cell that the mutation writes currently has a written value. Increments without such a value don't count.
-    private func hasWrittenValue(_ mutation: Mutation) -> Bool {
-        func isSet<Value>(_ cell: Cell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
+    private func hasWrittenValue(for mutation: Mutation) -> Bool {
+        func hasRegister<Value>(_ cell: CRDTCell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
         return switch mutation {
-        case .setString: isSet(contents.string)
-        case .setField(_, let field, _): isSet(contents.hash[field])
-        case .addMember(_, let member): isSet(contents.members[member])
-        case .setScore(_, let member, _): isSet(contents.scores[member])
-        case .setEntry(_, let id, _): isSet(contents.entries[id])
+        case .setString: hasRegister(contents.string)
+        case .setField(_, let field, _): hasRegister(contents.hash[field])
+        case .addMember(_, let member): hasRegister(contents.members[member])
+        case .setScore(_, let member, _): hasRegister(contents.scores[member])
+        case .setEntry(_, let id, _): hasRegister(contents.entries[id])
         default: false
         }
     }
@@ -118,25 +124,25 @@ extension ReplicatedStore {
         var index = 0
         var next = 0
         var run: [ByteString] = []
-        func close() {
+        func flushInsertionRun() {
             if !run.isEmpty { insertions.append(.insertElements(key, index: index - run.count, run)) }
             run = []
         }
         for element in elements {
             if next < left.count, left[next] == element {
-                close()
+                flushInsertionRun()
                 next += 1
             } else {
                 run.append(element)
             }
             index += 1
         }
-        close()
+        flushInsertionRun()
         return insertions
     }
 
     /// Moves a stream entry whose id collides with a remote entry's to the next free id. The remote entry keeps its id.
-    private mutating func reassignEntryID(
+    private mutating func reassignStreamEntryID(
         _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]
     ) {
@@ -148,33 +154,35 @@ extension ReplicatedStore {
             guard let next = id.next else { return }
             id = next
         }
-        perform(Operation(key: key, action: .setEntry(entry.id, shown)), &draft)
-        perform(Operation(key: key, action: .setEntry(id.bytes, entry.value)), &draft)
+        applyLocalOperation(CRDTOperation(key: key, action: .setEntry(entry.id, shown)), &draft)
+        applyLocalOperation(CRDTOperation(key: key, action: .setEntry(id.bytes, entry.value)), &draft)
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
     /// Withdraws the values that `mesh state import --anew` wrote, if they would otherwise be added on top of other replicas' values.
-    private mutating func withdrawReimported(
+    private mutating func withdrawReimportedValues(
         _ key: ByteString, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
     ) {
-        for mutation in mutationsDroppingReimported(key) { commit(mutation, &draft) }
+        for mutation in mutationsDroppingReimported(key) { commitMutation(mutation, &draft) }
         appendFullContents(key, &mutations)
     }
 
     private func mutationsDroppingReimported(_ key: ByteString) -> [Mutation] {
         guard let contents = entries[key]?.contents else { return [] }
         var others: [Mutation] = []
-        if let value = contents.string?.withoutReimported(replicas)?.visibleValue(replicas) {
+        if let value = contents.string?.withoutReimportedValue(replicas)?.visibleValue(replicas) {
             others.append(.setString(key, value))
         }
         for field in contents.hash.names {
-            guard let value = contents.hash[field]?.withoutReimported(replicas)?.visibleValue(replicas) else {
+            guard let value = contents.hash[field]?.withoutReimportedValue(replicas)?.visibleValue(replicas)
+            else {
                 continue
             }
             others.append(.setField(key, field: field, value))
         }
         for member in contents.scores.names {
-            guard let score = contents.scores[member]?.withoutReimported(replicas)?.visibleValue(replicas)
+            guard
+                let score = contents.scores[member]?.withoutReimportedValue(replicas)?.visibleValue(replicas)
             else {
                 continue
             }

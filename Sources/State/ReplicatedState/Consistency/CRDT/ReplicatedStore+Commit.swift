@@ -6,12 +6,12 @@ extension ReplicatedStore {
     /// Records mutations that the keyspace has already applied.
     ///
     /// - Returns: whether that produced a delta for the other replicas, which is then in `committed`.
-    package mutating func commit(_ mutations: ArraySlice<Mutation>, at now: Now) -> Bool {
-        var draft = open.take() ?? newDraft(at: now)
+    package mutating func commitMutations(_ mutations: ArraySlice<Mutation>, at now: Now) -> Bool {
+        var draft = open.take() ?? makeDeltaDraft(at: now)
         seen[0] += UInt64(draft.stringCount)
         for mutation in mutations {
-            commit(mutation, &draft)
-            if !corrections.isEmpty { updateCorrections(after: mutation) }
+            commitMutation(mutation, &draft)
+            if !corrections.isEmpty { updateKeyspaceCorrections(after: mutation) }
         }
         let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
@@ -21,7 +21,7 @@ extension ReplicatedStore {
 
     /// Commits the mutations in as few deltas as the log's record size allows, which is nearly always one, and passes each delta
     /// to `keep`.
-    mutating func commitAll(_ recorded: [Mutation], at now: Now, keep: ([UInt8]) -> Void) {
+    mutating func commitInBatches(_ recorded: [Mutation], at now: Now, onDelta keep: ([UInt8]) -> Void) {
         var mutations = recorded
         for case .large in recorded {
             mutations = recorded.flatMap {
@@ -32,7 +32,7 @@ extension ReplicatedStore {
         var start = 0
         while start < mutations.count || open != nil {
             let end = start + mutations[start...].countFittingOneDelta
-            if commit(mutations[start..<end], at: now) { keep(committed) }
+            if commitMutations(mutations[start..<end], at: now) { keep(committed) }
             start = end
         }
     }
@@ -45,7 +45,7 @@ extension ReplicatedStore {
         _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
         guard case .setString? = mutations.first, corrections.isEmpty else { return }
-        if open == nil { open = newDraft(at: now) }
+        if open == nil { open = makeDeltaDraft(at: now) }
         var count = 0
         while count < mutations.count, case .setString = mutations[count] {
             // Move the mutation instead of copying it, all the way into the store, to avoid reference counting.
@@ -54,12 +54,14 @@ extension ReplicatedStore {
             guard case .setString(let key, let value) = mutation else { break }
             let guess = count < positions.count ? positions[count] : Int.max
             let position = guess < entries.count && entries[guess].key == key ? guess : entries.index(of: key)
-            guard isPlain(position), open!.strings.bytes.count + key.count + value.count <= 1 << 20 else {
+            guard isNewOrPlainEntry(at: position),
+                open!.strings.bytes.count + key.count + value.count <= 1 << 20
+            else {
                 mutations[count] = .setString(key, value)
                 break
             }
             let dot = LocalDot(0, seen[0] + UInt64(open!.stringCount) + 1)
-            ReplicatedStore.put(key, value, at: position, isFresh: true, dot, &entries, &open!)
+            ReplicatedStore.storePlainString(key, value, at: position, isFresh: true, dot, &entries, &open!)
             count += 1
         }
         if count == mutations.count {
@@ -69,16 +71,16 @@ extension ReplicatedStore {
         }
     }
 
-    mutating func newDraft(at now: Now) -> DeltaDraft {
+    mutating func makeDeltaDraft(at now: Now) -> DeltaDraft {
         // No other draft may be open, because two changes would then get the same dot (id).
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
-        var draft = DeltaDraft(from: seen[0] + 1, time: clock.tick(now.wall), now: now)
+        var draft = DeltaDraft(from: seen[0] + 1, time: clock.nextTimestamp(at: now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
     /// Updates or drops the pending keyspace corrections for a value that has changed again.
-    private mutating func updateCorrections(after mutation: Mutation) {
+    private mutating func updateKeyspaceCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
                 return correction
@@ -96,13 +98,16 @@ extension ReplicatedStore {
 
     /// Deletes locally expired keys whose deletion another replica should have sent by now. Returns the delta, or nil if no key
     /// was deleted.
-    package mutating func deleteExpired(at now: Now) -> Delta? {
+    package mutating func deleteOverdueExpiredKeys(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
-        var draft = newDraft(at: now)
+        var draft = makeDeltaDraft(at: now)
         while let first = hidden.first, first.due <= now.wall {
             hidden.removeFirst()
             guard isExpiredLocally(first.key) else { continue }
-            perform(Operation(key: first.key, action: .expire(resets(first.key) { $0.resets($1) })), &draft)
+            applyLocalOperation(
+                CRDTOperation(
+                    key: first.key, action: .expire(observedSums(forKey: first.key) { $0.observedSums($1) })),
+                &draft)
         }
         return finishDelta(draft)
     }
@@ -116,15 +121,17 @@ extension ReplicatedStore {
 
     /// Writes a no-op change, which announces this replica to the others.
     mutating func writeNoOp(at now: Now) -> Delta? {
-        var draft = newDraft(at: now)
-        perform(Operation(key: ByteString([]), action: .begin), &draft)
+        var draft = makeDeltaDraft(at: now)
+        applyLocalOperation(CRDTOperation(key: ByteString([]), action: .begin), &draft)
         return finishDelta(draft)
     }
 
     /// Writes a seal operation for each dot, which declares it the last change of its replica.
-    mutating func commit(seals: [Dot], at now: Now) -> Delta? {
-        var draft = newDraft(at: now)
-        for dot in seals { perform(Operation(key: ByteString([]), action: .seal(dot)), &draft) }
+    mutating func commitSeals(_ seals: [Dot], at now: Now) -> Delta? {
+        var draft = makeDeltaDraft(at: now)
+        for dot in seals {
+            applyLocalOperation(CRDTOperation(key: ByteString([]), action: .seal(dot)), &draft)
+        }
         return finishDelta(draft)
     }
 
@@ -138,33 +145,33 @@ extension ReplicatedStore {
         let delta = Delta(
             origin: replica, from: draft.from, time: draft.time, dependencies: dependencies,
             operations: draft.operations, namesOthers: draft.namesOthers
-        ) { isSealed($0, before: draft.from) }
-        committed = delta.encoded(behind: draft.strings.bytes, count: draft.stringCount)
-        let record = DeltaLog.Record(
+        ) { isSealed($0, beforeLocalCounter: draft.from) }
+        committed = delta.encoded(prependingOperations: draft.strings.bytes, count: draft.stringCount)
+        let record = DeltaLog.EncodedDelta(
             from: draft.from, to: draft.from &+ UInt64(count) &- 1, bytes: committed)
-        log.append(record, of: 0)
+        log.append(record, forOrigin: 0)
         statistics.commits += 1
         return delta
     }
 
     struct DeltaDraft {
         let from: UInt64
-        let time: HybridTime
+        let time: HybridTimestamp
         let now: Now
         /// The draft's leading operations, encoded immediately. They set plain strings, and refer to no replica. String
         /// operations that follow any other operation go into `operations` instead.
         var strings = CompactWriter()
         var stringCount = 0
-        var operations: [Operation] = []
+        var operations: [CRDTOperation] = []
         /// Whether an operation may refer to other replicas.
         var namesOthers = false
 
-        mutating func append(_ key: ByteString, isFresh: Bool, _ value: ByteString) {
+        mutating func appendSetString(_ key: ByteString, isFresh: Bool, _ value: ByteString) {
             if operations.isEmpty {
-                Operation.encodeString(key, isFresh: isFresh, value, into: &strings)
+                CRDTOperation.encodeSetString(key, isFresh: isFresh, value, into: &strings)
                 stringCount += 1
             } else {
-                operations.append(Operation(key: key, isFresh: isFresh, action: .setString(value, [])))
+                operations.append(CRDTOperation(key: key, isFresh: isFresh, action: .setString(value, [])))
             }
         }
     }
@@ -176,30 +183,33 @@ extension ReplicatedStore {
         return dependencies
     }
 
-    mutating func commit(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    mutating func commitMutation(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         switch mutation {
         case .setString(let key, let value): commitString(key, value, isWhole: true, &draft)
         case .editString(let key, let value): commitString(key, value, isWhole: false, &draft)
         case .deleteAll:
-            var resets: [ObservedSum] = []
+            var resets: [ObservedIncrementSum] = []
             for entry in entries.entries where !entry.value.isPlain {
-                resets += entry.value.contents.resets(replicas)
+                resets += entry.value.contents.observedSums(replicas)
             }
-            perform(Operation(key: ByteString([]), action: .deleteAll(resets.sortedByStart)), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: ByteString([]), action: .deleteAll(resets.sortedByStart)), &draft)
         case .delete(let key):
             guard entries[key] != nil, !isExpiredLocally(key) else { return }
-            perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+                &draft)
         case .expire(let key): commitExpiry(of: key, &draft)
         case .setExpiry(let key, let time):
             guard prepareKeyForWrite(key, &draft) == false else { return }
             if time == nil, entries[key]?.contents.expiry == nil { return }
-            perform(Operation(key: key, action: .setExpiry(time?.milliseconds)), &draft)
+            applyLocalOperation(CRDTOperation(key: key, action: .setExpiry(time?.milliseconds)), &draft)
         case .addToString, .setField, .addToField, .addMember, .setScore, .addToScore, .setEntry:
-            commitAddition(mutation, &draft)
+            commitWriteOrIncrement(mutation, &draft)
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements:
             commitRemoval(mutation, &draft)
-        case .insertElements, .setElement: commitList(mutation, &draft)
-        case .large(let change): for one in change.mutations() { commit(one, &draft) }
+        case .insertElements, .setElement: commitListChange(mutation, &draft)
+        case .large(let change): for one in change.mutations() { commitMutation(one, &draft) }
         }
     }
 
@@ -210,17 +220,19 @@ extension ReplicatedStore {
         if isExpiredLocally(key) {
             // Write an `expire` operation instead of a `delete`. A replica that has extended the key's expiry restores the key
             // after an `expire`, but not after a DEL.
-            perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
+            applyLocalOperation(
+                CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+                &draft)
             return true
         }
         return entries[key]?.kind == nil
     }
 
     /// Applies the operation locally, and appends it to the draft.
-    mutating func perform(_ operation: Operation, _ draft: inout DeltaDraft) {
+    mutating func applyLocalOperation(_ operation: CRDTOperation, _ draft: inout DeltaDraft) {
         let counter = seen[0] + 1
         var none: [Mutation] = []
-        let change = Change(
+        let change = OperationWithContext(
             operation: operation, dot: LocalDot(0, counter), time: draft.time, context: localContext,
             replicas: replicas)
         apply(change, &none)
@@ -233,9 +245,9 @@ extension ReplicatedStore {
 
     private var localContext: CausalContext { CausalContext(counters: seen, actor: 0, own: 0, isLocal: true) }
 
-    func resets(
-        _ key: ByteString, _ of: (Entry.Contents, ReplicaTable) -> [ObservedSum]
-    ) -> [ObservedSum] {
+    func observedSums(
+        forKey key: ByteString, selectedBy of: (CRDTKeyEntry.Contents, ReplicaTable) -> [ObservedIncrementSum]
+    ) -> [ObservedIncrementSum] {
         guard let entry = entries[key], !entry.isPlain else { return [] }
         return of(entry.contents, replicas).sortedByStart
     }
@@ -251,21 +263,22 @@ extension ReplicatedStore {
         _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout DeltaDraft
     ) {
         let index = entries.index(of: key)
-        if isPlain(index) {
+        if isNewOrPlainEntry(at: index) {
             seen[0] += 1
-            return ReplicatedStore.put(
+            return ReplicatedStore.storePlainString(
                 key, value, at: index, isFresh: isWhole || index == nil, LocalDot(0, seen[0]), &entries,
                 &draft)
         }
         let isNew = prepareKeyForWrite(key, &draft)
         let isFresh = isNew || isWhole && entries[key]?.contents.expiry == nil
-        let resets = resets(key) { $0.string?.resets($1) ?? [] }
-        perform(Operation(key: key, isFresh: isFresh, action: .setString(value, resets)), &draft)
+        let resets = observedSums(forKey: key) { $0.string?.observedSums($1) ?? [] }
+        applyLocalOperation(
+            CRDTOperation(key: key, isFresh: isFresh, action: .setString(value, resets)), &draft)
     }
 
     /// Whether the key is new or holds only a plain string.
     @inline(__always)
-    private func isPlain(_ index: Int?) -> Bool {
+    private func isNewOrPlainEntry(at index: Int?) -> Bool {
         guard let index else { return true }
         return entries[index].value.isPlain
     }
@@ -273,13 +286,17 @@ extension ReplicatedStore {
     /// Stores a plain string, and appends its operation to the draft.
     ///
     /// - Parameter index: the index of the key's entry, which must hold only a plain string; nil if the key is new.
-    private static func put(
+    private static func storePlainString(
         _ key: ByteString, _ value: consuming ByteString, at index: Int?, isFresh: Bool, _ dot: LocalDot,
-        _ entries: inout HashTable<Entry>, _ draft: inout DeltaDraft
+        _ entries: inout HashTable<CRDTKeyEntry>, _ draft: inout DeltaDraft
     ) {
-        draft.append(key, isFresh: isFresh, value)
-        let register = Register(dot: dot, time: draft.time, value: value)
-        if let index { entries[index].value = Entry(register) } else { entries.insert(key, Entry(register)) }
+        draft.appendSetString(key, isFresh: isFresh, value)
+        let register = TimestampedValue(dot: dot, time: draft.time, value: value)
+        if let index {
+            entries[index].value = CRDTKeyEntry(register)
+        } else {
+            entries.insert(key, CRDTKeyEntry(register))
+        }
     }
 
     private mutating func commitExpiry(of key: ByteString, _ draft: inout DeltaDraft) {
@@ -294,58 +311,60 @@ extension ReplicatedStore {
             hidden.append((draft.now.wall + Limits.expiryGrace, key))
             return
         }
-        perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
+        applyLocalOperation(
+            CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+            &draft)
     }
 
     /// Returns whether the replica that set an expiry is another live replica, which is then responsible for the deletion.
     private func isOtherLiveReplica(_ index: Int) -> Bool {
         let owner = replicas.names[index]
-        return owner != replica && !owner.isSucceeded(by: replica) && isLive(index)
+        return owner != replica && !owner.isEarlierEpoch(of: replica) && isLive(replicaAt: index)
     }
 
-    private mutating func commitAddition(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    private mutating func commitWriteOrIncrement(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         guard let key = mutation.key else { return }
         let isFresh = prepareKeyForWrite(key, &draft)
-        guard let (action, expected) = writeOperation(mutation, key) else { return }
-        perform(Operation(key: key, isFresh: isFresh, action: action), &draft)
-        if let expected { recordCorrection(expected) }
+        guard let (action, expected) = actionForWrite(mutation, key) else { return }
+        applyLocalOperation(CRDTOperation(key: key, isFresh: isFresh, action: action), &draft)
+        if let expected { correctKeyspaceIfDifferent(expected) }
     }
 
     // A key's contents are read in separate functions, because holding a reference to them during a change would force a copy.
 
     /// Returns the action for a mutation that writes or increments, or nil for other mutations. For an increment, `expected`
     /// holds the value that the keyspace now has.
-    private func writeOperation(
+    private func actionForWrite(
         _ mutation: Mutation, _ key: ByteString
-    ) -> (Operation.Action, expected: Mutation?)? {
+    ) -> (CRDTOperation.Action, expected: Mutation?)? {
         let contents = entries[key]?.contents
         switch mutation {
         case .addToString(_, let amount):
             let cell = contents?.string
             let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
-                .addToString(increment(cell, UInt64(bitPattern: amount))),
+                .addToString(makeIncrement(cell, UInt64(bitPattern: amount))),
                 .setString(key, ByteString(decimal: sum))
             )
         case .setField(_, let field, let value):
-            let resets = contents?.hash[field]?.resets(replicas).sortedByStart ?? []
+            let resets = contents?.hash[field]?.observedSums(replicas).sortedByStart ?? []
             return (.setField(field, value, resets), nil)
         case .addToField(_, let field, let amount):
             let cell = contents?.hash[field]
             let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
-                .addToField(field, increment(cell, UInt64(bitPattern: amount))),
+                .addToField(field, makeIncrement(cell, UInt64(bitPattern: amount))),
                 .setField(key, field: field, ByteString(decimal: sum))
             )
         case .addMember(_, let member): return (.addMember(member), nil)
         case .setEntry(_, let id, let value): return (.setEntry(id, value), nil)
         case .setScore(_, let member, let score):
-            let resets = contents?.scores[member]?.resets(replicas).sortedByStart ?? []
+            let resets = contents?.scores[member]?.observedSums(replicas).sortedByStart ?? []
             return (.setScore(member, score.bitPattern, resets), nil)
         case .addToScore(_, let member, let amount):
             let cell = contents?.scores[member]
             return (
-                .addToScore(member, increment(cell, amount.bitPattern)),
+                .addToScore(member, makeIncrement(cell, amount.bitPattern)),
                 .setScore(key, member: member, (cell?.visibleValue(replicas) ?? 0) + amount)
             )
         default: return nil
@@ -353,19 +372,19 @@ extension ReplicatedStore {
     }
 
     /// Returns an increment that continues this replica's sum on the visible value, or begins a new sum.
-    private func increment<Value>(_ cell: Cell<Value>?, _ amount: UInt64) -> Increment {
+    private func makeIncrement<Value>(_ cell: CRDTCell<Value>?, _ amount: UInt64) -> SumIncrement {
         let shown = cell?.winningRegister(replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.globalDot(shown)
         if case .many(let parts)? = cell,
             let sum = parts.sums.first(where: { $0.start.replica == 0 && $0.base == shown })
         {
-            return Increment(start: sum.start.counter, base: base, amount: amount, before: sum.total)
+            return SumIncrement(start: sum.start.counter, base: base, amount: amount, before: sum.total)
         }
-        return Increment(start: seen[0] + 1, base: base, amount: amount, before: 0)
+        return SumIncrement(start: seen[0] + 1, base: base, amount: amount, before: 0)
     }
 
     /// Records a correction for the keyspace if the store's visible value differs from the keyspace's.
-    private mutating func recordCorrection(_ expected: Mutation) {
+    private mutating func correctKeyspaceIfDifferent(_ expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
         case .setString(_, let value):
@@ -382,66 +401,71 @@ extension ReplicatedStore {
     }
 
     private mutating func commitRemoval(_ mutation: Mutation, _ draft: inout DeltaDraft) {
-        guard let key = mutation.key, !isExpiredLocally(key), let action = removalOperation(mutation, key)
+        guard let key = mutation.key, !isExpiredLocally(key), let action = actionForRemoval(mutation, key)
         else { return }
         let before = entries[key]?.kind
-        perform(Operation(key: key, action: action), &draft)
-        finishRemoval(key, before, &draft)
+        applyLocalOperation(CRDTOperation(key: key, action: action), &draft)
+        deleteKeyIfEmptied(key, before, &draft)
     }
 
-    private func removalOperation(_ mutation: Mutation, _ key: ByteString) -> Operation.Action? {
+    private func actionForRemoval(_ mutation: Mutation, _ key: ByteString) -> CRDTOperation.Action? {
         guard let contents = entries[key]?.contents else { return nil }
         switch mutation {
         case .removeField(_, let field):
-            return contents.hash[field].map { .removeField(field, $0.resets(replicas).sortedByStart) }
+            return contents.hash[field].map { .removeField(field, $0.observedSums(replicas).sortedByStart) }
         case .removeMember(_, let member):
             return contents.members[member].map { _ in .removeMember(member) }
         case .removeEntry(_, let id):
             return contents.entries[id].map { _ in .removeEntry(id) }
         case .removeScored(_, let member):
-            return contents.scores[member].map { .removeScored(member, $0.resets(replicas).sortedByStart) }
+            return contents.scores[member].map {
+                .removeScored(member, $0.observedSums(replicas).sortedByStart)
+            }
         case .removeElements(_, let index, let count):
             let list = contents.list
             guard index >= 0, count > 0, count <= list.count - index else { return nil }
-            return .removeElements((index..<index + count).map { list[$0].position.path(replicas) })
+            return .removeElements((index..<index + count).map { list[$0].position.globalPosition(replicas) })
         default: return nil
         }
     }
 
     /// Deletes a key whose last visible element was removed, so that hidden contents of another type don't appear.
-    private mutating func finishRemoval(_ key: ByteString, _ before: ContentKind?, _ draft: inout DeltaDraft)
-    {
+    private mutating func deleteKeyIfEmptied(
+        _ key: ByteString, _ before: RedisDataType?, _ draft: inout DeltaDraft
+    ) {
         guard let kind = entries[key]?.kind, kind != before else { return }
-        perform(Operation(key: key, action: .delete(resets(key) { $0.resets($1) })), &draft)
+        applyLocalOperation(
+            CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+            &draft)
     }
 
-    private mutating func commitList(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    private mutating func commitListChange(_ mutation: Mutation, _ draft: inout DeltaDraft) {
         guard let key = mutation.key else { return }
         let isFresh = prepareKeyForWrite(key, &draft)
-        guard let action = listOperation(mutation, key, draft.time) else { return }
-        perform(Operation(key: key, isFresh: isFresh, action: action), &draft)
+        guard let action = actionForListChange(mutation, key, draft.time) else { return }
+        applyLocalOperation(CRDTOperation(key: key, isFresh: isFresh, action: action), &draft)
     }
 
-    private func listOperation(
-        _ mutation: Mutation, _ key: ByteString, _ time: HybridTime
-    ) -> Operation.Action? {
-        let list = entries[key]?.contents.list ?? ListContent()
+    private func actionForListChange(
+        _ mutation: Mutation, _ key: ByteString, _ time: HybridTimestamp
+    ) -> CRDTOperation.Action? {
+        let list = entries[key]?.contents.list ?? ReplicatedList()
         switch mutation {
         case .insertElements(_, let index, let elements):
             guard index >= 0, index <= list.count, !elements.isEmpty else { return nil }
-            let position = ListOrder(replicas: replicas).positionBetween(
+            let position = ListPositionOrdering(replicas: replicas).positionBetween(
                 index > 0 ? list[index - 1].position : nil, index < list.count ? list[index].position : nil,
                 LocalDot(0, seen[0] + 1), time)
-            return .insert(position.path(replicas), elements)
+            return .insert(position.globalPosition(replicas), elements)
         case .setElement(_, let index, let element):
             guard index >= 0, index < list.count else { return nil }
-            return .setElement(list[index].position.path(replicas), element)
+            return .setElement(list[index].position.globalPosition(replicas), element)
         default: return nil
         }
     }
 }
 
-extension [ObservedSum] {
+extension [ObservedIncrementSum] {
     /// The sums sorted by their first change. Sorting is needed because the sums come from dictionaries, which have no stable order.
-    var sortedByStart: [ObservedSum] { count < 2 ? self : sorted { $0.start < $1.start } }
+    var sortedByStart: [ObservedIncrementSum] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

@@ -5,59 +5,61 @@ extension ReplicatedStore {
     /// collect at different times.
     package func stateHash() -> UInt64 {
         var sum: UInt64 = 0
-        for entry in entries.entries { sum &+= hash(of: entry.value, entry.key) }
+        for entry in entries.entries { sum &+= entryHash(of: entry.value, key: entry.key) }
         return sum
     }
 
     /// Returns the hash of one key's entry. If `withHollow` is true, it includes data that only awaits garbage collection.
-    func hash(of entry: Entry, _ key: ByteString, withHollow: Bool = false) -> UInt64 {
+    func entryHash(of entry: CRDTKeyEntry, key: ByteString, includingInvisible withHollow: Bool = false)
+        -> UInt64
+    {
         var base = StableHash()
         base.combine(key)
         if let register = entry.plainRegister {
             base.combine(0)
-            return hash(.one(register), base)
+            return cellHash(.one(register), seed: base)
         }
         let contents = entry.contents
         guard contents.kind != nil || withHollow else { return 0 }
         var sum: UInt64 = 0
-        func add<Value>(_ kind: UInt64, _ name: ByteString?, _ cell: Cell<Value>) {
+        func addCellHash<Value>(_ kind: UInt64, _ name: ByteString?, _ cell: CRDTCell<Value>) {
             guard cell.isVisible || withHollow else { return }
             var seed = base
             seed.combine(kind)
             if let name { seed.combine(name) }
-            sum &+= hash(cell, seed, withHollow: withHollow)
+            sum &+= cellHash(cell, seed: seed, includingInvisible: withHollow)
         }
-        if let cell = contents.string { add(0, nil, cell) }
-        for (name, cell) in contents.hash.cells { add(1, name, cell) }
-        for (name, cell) in contents.members.cells { add(3, name, cell) }
-        for (name, cell) in contents.scores.cells { add(4, name, cell) }
-        for (name, cell) in contents.entries.cells { add(6, name, cell) }
-        if let cell = contents.expiry { add(5, nil, cell) }
+        if let cell = contents.string { addCellHash(0, nil, cell) }
+        for (name, cell) in contents.hash.cells { addCellHash(1, name, cell) }
+        for (name, cell) in contents.members.cells { addCellHash(3, name, cell) }
+        for (name, cell) in contents.scores.cells { addCellHash(4, name, cell) }
+        for (name, cell) in contents.entries.cells { addCellHash(6, name, cell) }
+        if let cell = contents.expiry { addCellHash(5, nil, cell) }
         for element in contents.list.elements {
             var seed = base
             seed.combine(2)
             for step in element.position.steps {
                 seed.combine(UInt64(bitPattern: step.digit))
-                combine(step.dot, &seed)
+                combineDot(step.dot, into: &seed)
                 seed.combine(step.offset)
             }
-            sum &+= hash(element.cell, seed)
+            sum &+= cellHash(element.cell, seed: seed)
         }
         return sum
     }
 
-    private func hash<Value>(
-        _ cell: Cell<Value>, _ seed: StableHash, withHollow: Bool = false
+    private func cellHash<Value>(
+        _ cell: CRDTCell<Value>, seed: StableHash, includingInvisible withHollow: Bool = false
     ) -> UInt64 {
         var sum: UInt64 = 0
-        if case .one(let register) = cell { return hash(register, seed) }
+        if case .one(let register) = cell { return registerHash(register, seed: seed) }
         let parts = cell.parts
-        for register in parts.registers { sum &+= hash(register, seed) }
+        for register in parts.registers { sum &+= registerHash(register, seed: seed) }
         for total in parts.sums where !total.isFullyRemoved || withHollow {
             var hash = seed
-            combine(total.start, &hash)
+            combineDot(total.start, into: &hash)
             hash.combine(total.last)
-            hash.combine(Value.subtract(total.total, total.floorTotal))
+            hash.combine(Value.subtractIncrements(total.total, total.floorTotal))
             // Distinguish a fully removed sum from a sum of zero, because they show different values.
             if total.isFullyRemoved { hash.combine(1) }
             sum &+= hash.value
@@ -65,15 +67,15 @@ extension ReplicatedStore {
         return sum
     }
 
-    private func hash<Value>(_ register: Register<Value>, _ seed: StableHash) -> UInt64 {
+    private func registerHash<Value>(_ register: TimestampedValue<Value>, seed: StableHash) -> UInt64 {
         var hash = seed
-        combine(register.dot, &hash)
+        combineDot(register.dot, into: &hash)
         hash.combine(register.time.raw)
         register.value.combine(into: &hash)
         return hash.value
     }
 
-    private func combine(_ dot: LocalDot, _ hash: inout StableHash) {
+    private func combineDot(_ dot: LocalDot, into hash: inout StableHash) {
         let name = replicas.names[dot.replica]
         hash.combine(name.hash)
         hash.combine(UInt64(name.epoch))

@@ -2,9 +2,9 @@
 
 import Primitives
 
-package enum JoinError: Error, Equatable, Sendable {
-    case malformed(CompactError)
-    case clock(ClockError, origin: ReplicaID)
+package enum DeltaApplicationError: Error, Equatable, Sendable {
+    case malformed(CompactDecodingError)
+    case clock(ClockSkewError, origin: ReplicaID)
     /// The delta skips changes of its origin, or depends on changes that haven't arrived, and the buffer for such deltas is full.
     /// Anti-entropy delivers it again later.
     case early(origin: ReplicaID, from: UInt64)
@@ -21,24 +21,26 @@ package enum JoinError: Error, Equatable, Sendable {
 }
 
 extension ReplicatedStore {
-    package mutating func join(encoded bytes: [UInt8], at now: Now) throws(JoinError) -> [Mutation] {
+    package mutating func joinDelta(encoded bytes: [UInt8], at now: Now) throws(DeltaApplicationError)
+        -> [Mutation]
+    {
         let delta: Delta
         do { delta = try Delta(encoded: bytes) } catch { throw .malformed(error) }
-        return try join(delta, bytes, at: now)
+        return try joinDelta(delta, bytes, at: now)
     }
 
     /// Applies a delta, and any buffered deltas that were waiting for it. A delta with missing dependencies is buffered, and a
     /// duplicate is ignored.
     ///
     /// - Returns: the mutations that bring the keyspace up to date, in order.
-    package mutating func join(_ delta: Delta, at now: Now) throws(JoinError) -> [Mutation] {
-        try join(delta, delta.encoded(), at: now)
+    package mutating func joinDelta(_ delta: Delta, at now: Now) throws(DeltaApplicationError) -> [Mutation] {
+        try joinDelta(delta, delta.encoded(), at: now)
     }
 
-    private mutating func join(
+    private mutating func joinDelta(
         _ delta: Delta, _ bytes: [UInt8], at now: Now
-    ) throws(JoinError) -> [Mutation] {
-        guard let origin = try originIndex(of: delta) else {
+    ) throws(DeltaApplicationError) -> [Mutation] {
+        guard let origin = try registerOrigin(of: delta) else {
             statistics.duplicates += 1
             return []
         }
@@ -47,13 +49,13 @@ extension ReplicatedStore {
             return []
         }
         guard origin != 0 || isRestoring else { throw .impostor(delta.origin) }
-        guard mayHaveMoreChanges(origin) else { throw .sealed(delta.origin) }
-        do { try clock.observe(delta.time, now.wall) } catch {
+        guard mayHaveMoreChanges(replicaAt: origin) else { throw .sealed(delta.origin) }
+        do { try clock.observeRemoteTimestamp(delta.time, at: now.wall) } catch {
             statistics.refused += 1
             throw .clock(error, origin: delta.origin)
         }
         let isDue: Bool = areDependenciesMet(delta, origin)
-        if isDue || !isRestoring, let departed = replicaWithDisputedEnd(in: delta) {
+        if isDue || !isRestoring, let departed = replicaWithDisputedSeal(in: delta) {
             throw .disputedEnd(departed)
         }
         guard isDue else {
@@ -62,19 +64,19 @@ extension ReplicatedStore {
             return []
         }
         var mutations: [Mutation] = []
-        apply(delta, bytes, origin, &mutations)
+        applyDelta(delta, bytes, origin, &mutations)
         joinBufferedDeltas(&mutations)
         return mutations
     }
 
     /// Returns the index of the delta's origin, registering it if needed. Returns nil if the origin was forgotten, which means
     /// that all its changes have been seen.
-    private mutating func originIndex(of delta: Delta) throws(JoinError) -> Int? {
+    private mutating func registerOrigin(of delta: Delta) throws(DeltaApplicationError) -> Int? {
         if isForgotten(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
         // Once any replica has been forgotten, a new one must be known from a digest before its deltas are accepted.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
-        guard let position = intern(delta.origin) else {
+        guard let position = registerReplica(delta.origin) else {
             statistics.refused += 1
             throw .tooManyReplicas(delta.origin)
         }
@@ -82,7 +84,7 @@ extension ReplicatedStore {
     }
 
     /// Whether more changes of this replica may still arrive.
-    private func mayHaveMoreChanges(_ index: Int) -> Bool {
+    private func mayHaveMoreChanges(replicaAt index: Int) -> Bool {
         switch standings[index] {
         case .live, .left: true
         case .sealed, .retired, .free: false
@@ -110,62 +112,65 @@ extension ReplicatedStore {
         }) {
             let (delta, bytes) = early.remove(index)
             // Check the delta again, because its origin may have been sealed while the delta was buffered.
-            guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(origin),
+            guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(replicaAt: origin),
                 delta.to > seen[origin],
-                replicaWithDisputedEnd(in: delta) == nil
+                replicaWithDisputedSeal(in: delta) == nil
             else { continue }
-            apply(delta, bytes, origin, &mutations)
+            applyDelta(delta, bytes, origin, &mutations)
         }
     }
 
-    private mutating func apply(
+    private mutating func applyDelta(
         _ delta: Delta, _ bytes: [UInt8], _ origin: Int, _ mutations: inout [Mutation]
     ) {
         for name in delta.others where replicas.position(of: name) == nil {
-            guard delta.sealed.contains(name) || isForgotten(name), let position = intern(name) else {
+            guard delta.sealed.contains(name) || isForgotten(name), let position = registerReplica(name)
+            else {
                 continue
             }
-            markRetired(position, HybridTime(raw: 0))
+            markReplicaAsRetired(at: position, sealTime: HybridTimestamp(raw: 0))
         }
         for entry in delta.dependencies.entries {
             guard let position = replicas.position(of: entry.replica) else { continue }
-            raiseContext(of: origin, position, to: entry.counter)
+            raiseCausalContext(of: origin, forOrigin: position, to: entry.counter)
         }
-        extendContextBySeals(origin)
+        extendCausalContextBySeals(of: origin)
         for (index, operation) in delta.operations.enumerated() {
             let counter = delta.from + UInt64(index)
             // Skip operations that were already applied, which happens if the origin was restored to a point inside this delta.
             guard counter > seen[origin] || mutant == .joinsTwice else { continue }
-            raiseContext(of: origin, origin, to: counter - 1)
+            raiseCausalContext(of: origin, forOrigin: origin, to: counter - 1)
             var context = CausalContext(counters: contexts[origin], actor: origin, own: 0)
             if mutant == .removesUnseen { context.counters = seen.map { _ in .max } }
-            context.resets = operation.resetsByStart(replicas)
-            let change = Change(
+            context.resets = operation.observedSumsByStart(replicas)
+            let change = OperationWithContext(
                 operation: operation, dot: LocalDot(origin, counter), time: delta.time, context: context,
                 replicas: replicas)
             apply(change, &mutations)
             seen[origin] = max(seen[origin], counter)
         }
-        raiseContext(of: origin, origin, to: delta.to)
+        raiseCausalContext(of: origin, forOrigin: origin, to: delta.to)
         if delta.origin.hash == replica.hash {
             hasReimportedLists = hasReimportedLists || delta.time.isReimported
             if !delta.time.isReimported, birth.raw == 0 || delta.time < birth { birth = delta.time }
         }
         if origin != 0, !advancedReplicas.contains(origin) { advancedReplicas.append(origin) }
-        log.append(DeltaLog.Record(from: delta.from, to: delta.to, bytes: bytes), of: origin)
+        log.append(DeltaLog.EncodedDelta(from: delta.from, to: delta.to, bytes: bytes), forOrigin: origin)
         joined.append(bytes)
         statistics.joins += 1
     }
 
-    mutating func raiseContext(of replica: Int, _ index: Int, to counter: UInt64) {
+    mutating func raiseCausalContext(of replica: Int, forOrigin index: Int, to counter: UInt64) {
         while contexts[replica].count <= index { contexts[replica].append(0) }
         if contexts[replica][index] < counter { contexts[replica][index] = counter }
     }
 }
 
-extension Operation {
-    fileprivate func resetsByStart(_ replicas: ReplicaTable) -> [LocalDot: (last: UInt64, total: UInt64)] {
-        let resets: [ObservedSum]
+extension CRDTOperation {
+    fileprivate func observedSumsByStart(_ replicas: ReplicaTable) -> [LocalDot: (
+        last: UInt64, total: UInt64
+    )] {
+        let resets: [ObservedIncrementSum]
         switch action {
         case .deleteAll(let some), .delete(let some), .expire(let some), .setString(_, let some),
             .setField(_, _, let some), .removeField(_, let some), .setScore(_, _, let some),

@@ -23,13 +23,13 @@
 import Primitives
 
 /// A follow-up change that this replica still has to write, to resolve a conflict on a key.
-enum Amendment: Sendable {
-    case ends(Expiry)
+enum ConflictAmendment: Sendable {
+    case ends(KeyExpiry)
     case persists
-    case lasts(Expiry)
+    case lasts(KeyExpiry)
     /// Restores a key that another replica has expired, with its former contents and expiry.
-    case returns([Mutation], Expiry)
-    case outlasts(ContentKind)
+    case returns([Mutation], KeyExpiry)
+    case outlasts(RedisDataType)
     case lastID(ByteString)
     /// Gives new ids to entries of one stream whose ids were taken by remote entries.
     case moves([(id: ByteString, value: ByteString)])
@@ -38,18 +38,18 @@ enum Amendment: Sendable {
 
 /// A key's state before a remote change is applied, used to detect conflicts.
 struct KeyStateBeforeChange {
-    var kind: ContentKind?
-    var expiry: Expiry?
+    var kind: RedisDataType?
+    var expiry: KeyExpiry?
     /// The key's visible contents and expiry. Set only if the remote change expires the key without having seen a local change of
     /// its expiry.
-    var kept: (shown: [Mutation], expiry: Expiry)?
+    var kept: (shown: [Mutation], expiry: KeyExpiry)?
 }
 
 // MARK: - Conflict detection
 
 extension ReplicatedStore {
     /// Captures a key's state before a remote change is applied.
-    func captureKeyState(_ change: Change) -> KeyStateBeforeChange {
+    func captureKeyState(_ change: OperationWithContext) -> KeyStateBeforeChange {
         guard let index = entries.index(of: change.operation.key) else { return KeyStateBeforeChange() }
         var meeting = KeyStateBeforeChange(kind: entries[index].value.kind)
         guard !entries[index].value.isPlain else { return meeting }
@@ -62,7 +62,7 @@ extension ReplicatedStore {
         guard case .expire = change.operation.action, contents.hiddenAt == nil, let kind = contents.kind,
             var left = contents.expiry
         else { return meeting }
-        left.remove(change.context)
+        left.removeChanges(coveredBy: change.context)
         if let winner = left.winningRegister(replicas), isLocalChange(winner.dot) {
             var shown: [Mutation] = []
             contents.appendCreationMutations(kind, of: change.operation.key, replicas, &shown)
@@ -72,7 +72,7 @@ extension ReplicatedStore {
     }
 
     /// Records an amendment if a remote change has conflicted with local ones. `meeting` is the key's state before the change.
-    mutating func detectConflict(_ change: Change, _ meeting: KeyStateBeforeChange) {
+    mutating func detectConflict(_ change: OperationWithContext, _ meeting: KeyStateBeforeChange) {
         let key = change.operation.key
         // A change with this replica's own name is being replayed from its log. Drop the pending amendment, because the replayed
         // changes already contain it.
@@ -85,7 +85,7 @@ extension ReplicatedStore {
             if let kept = meeting.kept {
                 amendments[key] = .returns(kept.shown, kept.expiry)
             } else if let time = meeting.expiry {
-                expireSurvivingWrites(of: key, until: time)
+                expireSurvivingWrites(of: key, at: time)
             }
             return
         case .setExpiry(.some): if meeting.expiry == nil { checkForLaterLocalSet(change) }
@@ -106,18 +106,20 @@ extension ReplicatedStore {
 
     /// Handles the remote deletion of an expiring key. Local writes that the deleting replica hadn't seen survive it, and are
     /// given the key's expiry.
-    mutating func expireSurvivingWrites(of key: ByteString, until time: Expiry) {
+    mutating func expireSurvivingWrites(of key: ByteString, at time: KeyExpiry) {
         if case .persists? = amendments[key] { return }
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
         // Expire the key only if it has local writes from before the expiry time. Later writes went to a key that had expired here too.
-        if contents.hasValueWritten(until: time, { isLocalChange($0) }) { amendments[key] = .ends(time) }
+        if contents.hasValueWritten(atOrBefore: time, by: { isLocalChange($0) }) {
+            amendments[key] = .ends(time)
+        }
     }
 
     /// Handles a remote expiry for a key that had none. If a later local SET wrote the key, schedules an amendment that clears
     /// the expiry.
-    private mutating func checkForLaterLocalSet(_ change: Change) {
+    private mutating func checkForLaterLocalSet(_ change: OperationWithContext) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
             let winner = contents.string?.winningRegister(replicas), isLocalChange(winner.dot),
@@ -129,7 +131,7 @@ extension ReplicatedStore {
 
     /// Handles a remote SET without an expiry that has removed the expiry of a later local SET. Schedules an amendment that
     /// writes the local expiry again.
-    private mutating func checkForEarlierRemoteSet(_ change: Change) {
+    private mutating func checkForEarlierRemoteSet(_ change: OperationWithContext) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
             string.contains(where: { $0.dot == LocalDot(change.dot.replica, change.dot.counter - 1) }),
@@ -146,7 +148,7 @@ extension ReplicatedStore {
     private mutating func checkStreamEntryConflict(_ id: ByteString, of key: ByteString) {
         guard entries[key]?.kind == .stream, case .many(let parts)? = entries[key]?.contents.entries[id],
             parts.registers.count > 1,
-            let winner = Cell.many(parts).winningRegister(replicas)
+            let winner = CRDTCell.many(parts).winningRegister(replicas)
         else { return }
         if id == EntryID.least.bytes {
             guard let highest = parts.registers.max(by: { $0.value < $1.value }), isLocalChange(highest.dot),
@@ -173,13 +175,13 @@ extension ReplicatedStore {
     }
 
     /// Checks whether a remote increment or insertion conflicts with data that was reimported here.
-    private mutating func checkReimportConflict(_ change: Change) {
+    private mutating func checkReimportConflict(_ change: OperationWithContext) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
             switch change.operation.action {
-            case .addToString: contents.string?.withoutReimported(replicas) != nil
-            case .addToField(let field, _): contents.hash[field]?.withoutReimported(replicas) != nil
-            case .addToScore(let member, _): contents.scores[member]?.withoutReimported(replicas) != nil
+            case .addToString: contents.string?.withoutReimportedValue(replicas) != nil
+            case .addToField(let field, _): contents.hash[field]?.withoutReimportedValue(replicas) != nil
+            case .addToScore(let member, _): contents.scores[member]?.withoutReimportedValue(replicas) != nil
             case .insert: hasReimportedLists && change.time < birth && isDuplicatedByReimport(contents.list)
             default: false
             }
@@ -195,15 +197,15 @@ extension ReplicatedStore {
             return
         }
         let meets =
-            contents.string?.withoutReimported(replicas) != nil
-            || contents.hash.cells.values.contains { $0.withoutReimported(replicas) != nil }
-            || contents.scores.cells.values.contains { $0.withoutReimported(replicas) != nil }
+            contents.string?.withoutReimportedValue(replicas) != nil
+            || contents.hash.cells.values.contains { $0.withoutReimportedValue(replicas) != nil }
+            || contents.scores.cells.values.contains { $0.withoutReimportedValue(replicas) != nil }
             || hasReimportedLists && isDuplicatedByReimport(contents.list)
         if meets { amendments[key] = .yields }
     }
 
     /// Returns whether a list was reimported here although other replicas already had it, so that its elements are duplicated.
-    private func isDuplicatedByReimport(_ list: ListContent) -> Bool {
+    private func isDuplicatedByReimport(_ list: ReplicatedList) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
         return registers.contains { $0.time.isReimported && isLocalChange($0.dot) }
             && registers.contains { !$0.time.isReimported && $0.time < birth && !isLocalChange($0.dot) }
@@ -216,7 +218,7 @@ extension ReplicatedStore {
     /// Returns whether a local string was written by SET rather than by a partial edit. The answer comes from the write's delta,
     /// which stays in the log while other replicas may lack it. Returns true if the delta is no longer in the log.
     private func wasWrittenBySet(_ dot: LocalDot) -> Bool {
-        guard let record = log.records(of: dot.replica, from: dot.counter)?.first,
+        guard let record = log.records(ofOrigin: dot.replica, fromCounter: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
         else { return true }
         return delta.operations[Int(dot.counter - delta.from)].isFresh
@@ -225,61 +227,62 @@ extension ReplicatedStore {
 
 // MARK: - Values by writer
 
-extension Entry.Contents {
+extension CRDTKeyEntry.Contents {
     /// Returns whether a replica that `isOf` selects wrote a visible value at or before `time`. Sums always count, because their
     /// times are unknown.
-    fileprivate func hasValueWritten(until time: Expiry, _ isOf: (LocalDot) -> Bool) -> Bool {
-        string?.hasValueWritten(until: time, isOf) ?? false
-            || hash.cells.values.contains { $0.hasValueWritten(until: time, isOf) }
-            || members.cells.values.contains { $0.hasValueWritten(until: time, isOf) }
-            || scores.cells.values.contains { $0.hasValueWritten(until: time, isOf) }
-            || entries.cells.values.contains { $0.hasValueWritten(until: time, isOf) }
-            || list.elements.contains { $0.cell.hasValueWritten(until: time, isOf) }
+    fileprivate func hasValueWritten(atOrBefore time: KeyExpiry, by isOf: (LocalDot) -> Bool) -> Bool {
+        string?.hasValueWritten(atOrBefore: time, by: isOf) ?? false
+            || hash.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
+            || members.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
+            || scores.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
+            || entries.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
+            || list.elements.contains { $0.cell.hasValueWritten(atOrBefore: time, by: isOf) }
     }
 
     /// Returns the latest time at which a replica that `isOf` selects wrote a value of this type, or nil if the key has no such value.
-    fileprivate func latestWriteTime(of kind: ContentKind, _ isOf: (LocalDot) -> Bool) -> HybridTime? {
+    fileprivate func latestWriteTime(of kind: RedisDataType, by isOf: (LocalDot) -> Bool) -> HybridTimestamp?
+    {
         switch kind {
-        case .string: string?.latestWriteTime(isOf)
-        case .hash: hash.cells.values.compactMap { $0.latestWriteTime(isOf) }.max()
-        case .list: list.elements.compactMap { $0.cell.latestWriteTime(isOf) }.max()
-        case .set: members.cells.values.compactMap { $0.latestWriteTime(isOf) }.max()
-        case .sorted: scores.cells.values.compactMap { $0.latestWriteTime(isOf) }.max()
-        case .stream: entries.cells.values.compactMap { $0.latestWriteTime(isOf) }.max()
+        case .string: string?.latestWriteTime(by: isOf)
+        case .hash: hash.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
+        case .list: list.elements.compactMap { $0.cell.latestWriteTime(by: isOf) }.max()
+        case .set: members.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
+        case .sorted: scores.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
+        case .stream: entries.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
         }
     }
 }
 
-extension Cell {
-    fileprivate func hasValueWritten(until time: Expiry, _ isOf: (LocalDot) -> Bool) -> Bool {
+extension CRDTCell {
+    fileprivate func hasValueWritten(atOrBefore time: KeyExpiry, by isOf: (LocalDot) -> Bool) -> Bool {
         let parts = parts
         return parts.registers.contains { isOf($0.dot) && $0.time.milliseconds <= time.milliseconds }
             || parts.sums.contains { !$0.isFullyRemoved && isOf($0.start) }
     }
 
-    fileprivate func latestWriteTime(_ isOf: (LocalDot) -> Bool) -> HybridTime? {
+    fileprivate func latestWriteTime(by isOf: (LocalDot) -> Bool) -> HybridTimestamp? {
         parts.registers.filter { isOf($0.dot) }.map(\.time).max()
     }
 }
 
 // MARK: - Reimported values
 
-extension HybridTime {
+extension HybridTimestamp {
     /// Whether this timestamp marks a change that was written by `mesh state import --anew`.
     var isReimported: Bool { milliseconds < Limits.reimportMilliseconds }
 }
 
-extension Cell {
+extension CRDTCell {
     var hasReimportedValue: Bool { parts.registers.contains { $0.time.isReimported } }
 
     /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless that value wins, and the cell
     /// has increments that were made without seeing it.
-    func withoutReimported(_ replicas: ReplicaTable) -> Cell? {
+    func withoutReimportedValue(_ replicas: ReplicaTable) -> CRDTCell? {
         guard case .many(var parts) = self, let reimported = winningRegister(replicas),
             reimported.time.isReimported,
             parts.sums.contains(where: { !$0.isFullyRemoved && $0.base != reimported.dot })
         else { return nil }
         parts.registers.removeAll { $0.dot == reimported.dot }
-        return Cell(parts)
+        return CRDTCell(parts)
     }
 }

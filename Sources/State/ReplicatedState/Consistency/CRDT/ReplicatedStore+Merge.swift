@@ -6,26 +6,28 @@ extension ReplicatedStore {
     /// Merges a complete import and its version vector in one step.
     ///
     /// - Returns: the mutations that bring the keyspace up to date.
-    package mutating func merge(_ state: StateImport, at now: Now) throws(JoinError) -> [Mutation] {
-        try merge(state, nil, at: now).mutations
+    package mutating func mergeImport(_ state: StateStreamDecoder, at now: Now) throws(DeltaApplicationError)
+        -> [Mutation]
+    {
+        try mergeImport(state, unchanged: nil, at: now).mutations
     }
 
     /// Merges a complete import, and also returns the values that were kept although other replicas may have deleted them.
     ///
     /// - Parameter held: the part of the peer's state that isn't in the import, because this store already had it.
-    mutating func merge(
-        _ state: StateImport, _ held: UnchangedPeerState?, at now: Now
-    ) throws(JoinError) -> (mutations: [Mutation], doubtful: [PossiblyDeletedValues]) {
+    mutating func mergeImport(
+        _ state: StateStreamDecoder, unchanged held: UnchangedPeerState?, at now: Now
+    ) throws(DeltaApplicationError) -> (mutations: [Mutation], doubtful: [PossiblyDeletedValues]) {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
-        do { try clock.observe(head.time, now.wall) } catch {
+        do { try clock.observeRemoteTimestamp(head.time, at: now.wall) } catch {
             throw .clock(error, origin: head.replicas[0])
         }
-        let positions: [Int] = try intern(head)
-        var theirs: [UInt64] = counters(of: head, positions)
-        let review: SealComparison = compareSeals(of: head, positions, &theirs)
+        let positions: [Int] = try registerImportedReplicas(head)
+        var theirs: [UInt64] = importedCounters(from: head, localIndices: positions)
+        let review: SealDifferences = compareSeals(of: head, positions, &theirs)
         var mutations: [Mutation] = try mergeState(state, head, held, positions, theirs, review)
         applyReopenedSeals(review, at: now)
-        let doubtful: [PossiblyDeletedValues] = possiblyDeletedValues(of: review.doubtful)
+        let doubtful: [PossiblyDeletedValues] = possiblyDeletedValues(writtenBy: review.doubtful)
         joinBufferedDeltas(&mutations)
         return (mutations, doubtful)
     }
@@ -35,13 +37,17 @@ extension ReplicatedStore {
     /// The caller then joins the durable log's deltas after the snapshot, including this replica's own, and finally calls `finishRestoring`.
     ///
     /// - Parameter replica: the replica's id, with a new epoch unless it is certain that no change was lost.
-    init(replica: ReplicaID, hash: SeededHash, restoring state: StateImport) throws(JoinError) {
+    init(replica: ReplicaID, hash: SeededHash, restoring state: StateStreamDecoder)
+        throws(DeltaApplicationError)
+    {
         self.init(replica: replica, hash: hash)
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
-        clock.restore(head.time)
+        clock.restoreTimestamp(head.time)
         isRestoring = true
-        let positions: [Int] = try intern(head)
-        _ = try mergeState(state, head, nil, positions, counters(of: head, positions), SealComparison())
+        let positions: [Int] = try registerImportedReplicas(head)
+        _ = try mergeState(
+            state, head, nil, positions, importedCounters(from: head, localIndices: positions),
+            SealDifferences())
         contexts[0] = seen
         birth = head.birth
     }
@@ -56,7 +62,7 @@ extension ReplicatedStore {
     }
 
     /// Returns the mutations that fill an empty keyspace with all visible data, in key order.
-    package func visibleContents() -> [Mutation] {
+    package func mutationsForVisibleContents() -> [Mutation] {
         var mutations: [Mutation] = []
         for key in entries.keys.sorted() {
             guard let entry = entries[key], !entry.isExpiredLocally, let kind = entry.kind else { continue }
@@ -69,21 +75,22 @@ extension ReplicatedStore {
     }
 
     private mutating func mergeState(
-        _ state: StateImport, _ head: StateImport.Head, _ held: UnchangedPeerState?, _ positions: [Int],
-        _ theirs: [UInt64], _ review: SealComparison
-    ) throws(JoinError) -> [Mutation] {
+        _ state: StateStreamDecoder, _ head: StateStreamDecoder.Header, _ held: UnchangedPeerState?,
+        _ positions: [Int],
+        _ theirs: [UInt64], _ review: SealDifferences
+    ) throws(DeltaApplicationError) -> [Mutation] {
         guard theirs[0] <= seen[0] || entries.isEmpty && seen[0] == 0 && isRestoring else {
             throw .impostor(replica)
         }
         if mutant == .advancesEarly { seen = zip(seen, theirs).map { max($0, $1) } }
-        let merge = StateMerge(mine: seen, theirs: theirs, replicas: replicas)
+        let merge = KeyStateMerger(mine: seen, theirs: theirs, replicas: replicas)
         var mutations: [Mutation] = []
         for (key, contents) in state.records {
             mergeKey(
                 key, contents.mappingDots { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
         }
         mergeKeysNotImported(Set(state.records.map(\.key)), held, merge, &mutations)
-        limitContexts(review)
+        capContextsOfReopenedSeals(review)
         advanceCounters(to: theirs)
         adoptReplicaStatuses(head, positions)
         statistics.reconciliations += 1
@@ -92,15 +99,15 @@ extension ReplicatedStore {
 
     /// Merges the keys that aren't in the import: those that both sides already had (`held`), and those that the peer lacks.
     private mutating func mergeKeysNotImported(
-        _ came: Set<ByteString>, _ held: UnchangedPeerState?, _ merge: StateMerge,
+        _ came: Set<ByteString>, _ held: UnchangedPeerState?, _ merge: KeyStateMerger,
         _ mutations: inout [Mutation]
     ) {
         for key in entries.keys.sorted() where !came.contains(key) {
             guard let theirs = held?.entry(of: key) else {
-                mergeKey(key, Entry.Contents(), merge, &mutations)
+                mergeKey(key, CRDTKeyEntry.Contents(), merge, &mutations)
                 continue
             }
-            if let mine = entries[key], mine.isSame(as: theirs) { continue }
+            if let mine = entries[key], mine.isSameVersion(as: theirs) { continue }
             mergeKey(key, theirs.contents, merge, &mutations)
         }
         guard let held else { return }
@@ -113,7 +120,7 @@ extension ReplicatedStore {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
             // Drop this origin's log, because it would have a gap where the skipped deltas belong.
-            log.drop(of: index, upTo: .max)
+            log.dropRecords(ofOrigin: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
         early.removeAll { delta in
@@ -122,21 +129,22 @@ extension ReplicatedStore {
     }
 
     private mutating func mergeKey(
-        _ key: ByteString, _ theirs: Entry.Contents, _ merge: StateMerge, _ mutations: inout [Mutation]
+        _ key: ByteString, _ theirs: CRDTKeyEntry.Contents, _ merge: KeyStateMerger,
+        _ mutations: inout [Mutation]
     ) {
-        var entry = entries[key] ?? Entry()
-        let before = hash(of: entry, key)
+        var entry = entries[key] ?? CRDTKeyEntry()
+        let before = entryHash(of: entry, key: key)
         let wasShown = entry.kind != nil && !entry.isExpiredLocally
         let time = entry.isPlain ? nil : entry.contents.expiry?.winningRegister(replicas)?.value
         entryBytes -= entry.footprint
-        entry.modifyContents { contents in contents = merge.merge(contents, theirs) }
+        entry.modifyContents { contents in contents = merge.mergeContents(contents, theirs) }
         if !entry.isEmpty { entryBytes += entry.footprint }
         entries[key] = entry.isEmpty ? nil : entry
-        if let time { expireSurvivingWrites(of: key, until: time) }
+        if let time { expireSurvivingWrites(of: key, at: time) }
         if !entry.isPlain { checkReimportConflict(key) }
         if entry.kind == .stream { checkStreamConflicts(of: key) }
         if !entry.isPlain, entry.contents.hasInvisibleData { unsettled.insert(key) }
-        guard hash(of: entry, key) != before else { return }
+        guard entryHash(of: entry, key: key) != before else { return }
         if wasShown { mutations.append(.delete(key)) }
         guard let kind = entry.kind else { return }
         if entry.isExpiredLocally, let index = entries.index(of: key) {
@@ -150,12 +158,13 @@ extension ReplicatedStore {
 }
 
 /// Merges two states of one key.
-struct StateMerge {
+struct KeyStateMerger {
     let mine: [UInt64]
     let theirs: [UInt64]
     let replicas: ReplicaTable
 
-    func merge(_ one: Entry.Contents, _ other: Entry.Contents) -> Entry.Contents {
+    func mergeContents(_ one: CRDTKeyEntry.Contents, _ other: CRDTKeyEntry.Contents) -> CRDTKeyEntry.Contents
+    {
         var result = one
         result.string = mergeCells(one.string, other.string)
         result.expiry = mergeCells(one.expiry, other.expiry)
@@ -167,42 +176,46 @@ struct StateMerge {
         return result
     }
 
-    private func covers(_ counters: [UInt64], _ replica: Int, _ counter: UInt64) -> Bool {
+    private func hasSeenChange(in counters: [UInt64], replica: Int, counter: UInt64) -> Bool {
         replica < counters.count && counters[replica] >= counter
     }
 
-    private func mergeCells<Value>(_ one: Cell<Value>?, _ other: Cell<Value>?) -> Cell<Value>? {
+    private func mergeCells<Value>(_ one: CRDTCell<Value>?, _ other: CRDTCell<Value>?) -> CRDTCell<Value>? {
         if one == nil, other == nil { return nil }
         let left = one?.parts ?? .init()
         let right = other?.parts ?? .init()
-        var parts = Cell<Value>.Parts()
+        var parts = CRDTCell<Value>.ConcurrentState()
         for register in left.registers {
             if right.registers.contains(where: { $0.dot == register.dot })
-                || !covers(theirs, register.dot.replica, register.dot.counter)
+                || !hasSeenChange(in: theirs, replica: register.dot.replica, counter: register.dot.counter)
             {
                 parts.registers.append(register)
             }
         }
         for register in right.registers where !left.registers.contains(where: { $0.dot == register.dot }) {
-            if !covers(mine, register.dot.replica, register.dot.counter) { parts.registers.append(register) }
+            if !hasSeenChange(in: mine, replica: register.dot.replica, counter: register.dot.counter) {
+                parts.registers.append(register)
+            }
         }
         for sum in left.sums {
             if let same = right.sums.first(where: { $0.start == sum.start }) {
-                parts.sums.append(merge(sum, same))
-            } else if !covers(theirs, sum.start.replica, sum.last) {
+                parts.sums.append(mergeSums(sum, same))
+            } else if !hasSeenChange(in: theirs, replica: sum.start.replica, counter: sum.last) {
                 parts.sums.append(sum)
             }
         }
         for sum in right.sums where !left.sums.contains(where: { $0.start == sum.start }) {
-            if !covers(mine, sum.start.replica, sum.last) { parts.sums.append(sum) }
+            if !hasSeenChange(in: mine, replica: sum.start.replica, counter: sum.last) {
+                parts.sums.append(sum)
+            }
         }
         // Drop this replica's fully removed sums, because it will begin a new sum anyway.
         parts.sums.removeAll { $0.isFullyRemoved && $0.start.replica == 0 }
-        let cell = Cell(parts)
+        let cell = CRDTCell(parts)
         return cell.isEmpty ? nil : cell
     }
 
-    private func merge(_ one: IncrementSum, _ other: IncrementSum) -> IncrementSum {
+    private func mergeSums(_ one: IncrementSum, _ other: IncrementSum) -> IncrementSum {
         var sum = one.last >= other.last ? one : other
         if other.floor > sum.floor {
             sum.floor = other.floor
@@ -216,10 +229,10 @@ struct StateMerge {
     }
 
     private func mergeCollections<Value>(
-        _ one: CellCollection<Value>, _ other: CellCollection<Value>
-    ) -> CellCollection<Value> {
+        _ one: CRDTCellCollection<Value>, _ other: CRDTCellCollection<Value>
+    ) -> CRDTCellCollection<Value> {
         if one.isEmpty, other.isEmpty { return one }
-        var result = CellCollection<Value>()
+        var result = CRDTCellCollection<Value>()
         for (name, mine) in one.cells {
             if let merged = mergeCells(mine, other[name]) { result.insert(name, merged) }
         }
@@ -229,12 +242,12 @@ struct StateMerge {
         return result
     }
 
-    private func mergeLists(_ one: ListContent, _ other: ListContent) -> ListContent {
+    private func mergeLists(_ one: ReplicatedList, _ other: ReplicatedList) -> ReplicatedList {
         if one.isEmpty, other.isEmpty { return one }
-        let order = ListOrder(replicas: replicas)
+        let order = ListPositionOrdering(replicas: replicas)
         let left = one.elements
         let right = other.elements
-        var result: [ListContent.Element] = []
+        var result: [ReplicatedList.Element] = []
         var i = 0
         var j = 0
         while i < left.count || j < right.count {
@@ -243,53 +256,53 @@ struct StateMerge {
                 ? 1 : j == right.count ? -1 : order.compare(left[i].position, right[j].position)
             let position = side <= 0 ? left[i].position : right[j].position
             if let merged = mergeCells(side <= 0 ? left[i].cell : nil, side >= 0 ? right[j].cell : nil) {
-                result.append(ListContent.Element(position: position, cell: merged))
+                result.append(ReplicatedList.Element(position: position, cell: merged))
             }
             if side <= 0 { i += 1 }
             if side >= 0 { j += 1 }
         }
-        return ListContent(result)
+        return ReplicatedList(result)
     }
 }
 
 // MARK: - Translating dots from another replica table
 
-extension Entry.Contents {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> Entry.Contents {
-        var result = Entry.Contents()
+extension CRDTKeyEntry.Contents {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTKeyEntry.Contents {
+        var result = CRDTKeyEntry.Contents()
         result.string = string?.mappingDots(name)
         result.expiry = expiry?.mappingDots(name)
         result.hash = hash.mappingDots(name)
         result.members = members.mappingDots(name)
         result.scores = scores.mappingDots(name)
         result.entries = entries.mappingDots(name)
-        result.list = ListContent(
+        result.list = ReplicatedList(
             list.elements.map { element in
                 let steps = element.position.steps.map {
-                    ListPosition.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
+                    LocalListPosition.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
                 }
-                return ListContent.Element(
-                    position: ListPosition(steps), cell: element.cell.mappingDots(name))
+                return ReplicatedList.Element(
+                    position: LocalListPosition(steps), cell: element.cell.mappingDots(name))
             })
         return result
     }
 }
 
-extension Cell {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> Cell {
+extension CRDTCell {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTCell {
         var parts = parts
         for index in parts.registers.indices { parts.registers[index].dot = name(parts.registers[index].dot) }
         for index in parts.sums.indices {
             parts.sums[index].start = name(parts.sums[index].start)
             if parts.sums[index].base != .none { parts.sums[index].base = name(parts.sums[index].base) }
         }
-        return Cell(parts)
+        return CRDTCell(parts)
     }
 }
 
-extension CellCollection {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CellCollection {
-        var result = CellCollection()
+extension CRDTCellCollection {
+    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTCellCollection {
+        var result = CRDTCellCollection()
         for (field, cell) in cells { result.insert(field, cell.mappingDots(name)) }
         return result
     }

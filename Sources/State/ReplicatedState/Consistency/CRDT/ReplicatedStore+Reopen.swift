@@ -30,7 +30,7 @@ package struct PossiblyDeletedValues: Equatable, Sendable {
 }
 
 /// The differences between the seals of this store and those of an imported state.
-struct SealComparison {
+struct SealDifferences {
     /// The lifecycle states of the replicas whose seals are reopened, by replica index. They replace those of both sides.
     var reopened: [Int: ReplicaLifecycle] = [:]
     /// The indices of the replicas whose agreed last counter is known only as a lower bound.
@@ -44,10 +44,10 @@ extension ReplicaLifecycle {
     /// replica's counter is then not its agreed last counter.
     var wasForgottenEarlier: Bool { self == .recalled }
 
-    static let recalled: ReplicaLifecycle = .retired(time: HybridTime(raw: 0))
+    static let recalled: ReplicaLifecycle = .retired(time: HybridTimestamp(raw: 0))
 
     /// Returns the replica's agreed last counter and the time of its seal, given its seen counter, or nil if no seal is known.
-    func agreedEnd(seen: UInt64) -> (counter: UInt64, time: HybridTime)? {
+    func sealedLastCounter(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
         // A seen counter of zero means that an import has just introduced the replica. No seal has that counter.
@@ -59,7 +59,7 @@ extension ReplicaLifecycle {
 
 extension ReplicatedStore {
     /// Returns a departed replica about whose last change the delta's origin and this store disagree, if there is one.
-    func replicaWithDisputedEnd(in delta: Delta) -> ReplicaID? {
+    func replicaWithDisputedSeal(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
                 seen[index] > dot.counter
@@ -72,7 +72,8 @@ extension ReplicatedStore {
         guard !isRestoring else { return nil }
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
-            return seen[index] < entry.counter && standings[index].agreedEnd(seen: seen[index]) != nil
+            return seen[index] < entry.counter
+                && standings[index].sealedLastCounter(seenCounter: seen[index]) != nil
         }?.replica
     }
 
@@ -80,7 +81,7 @@ extension ReplicatedStore {
     /// list. Returns nil if there is none.
     func replicaWithMissedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
-            hasAllChanges(of: entry.replica) && counter(of: entry.replica) < entry.counter
+            hasAllChanges(of: entry.replica) && lastSeenCounter(of: entry.replica) < entry.counter
                 && !digest.seals.contains { $0.replica == entry.replica }
         }?.replica
     }
@@ -88,31 +89,31 @@ extension ReplicatedStore {
     /// Compares this store's seals with those of an imported state, before merging it.
     ///
     /// - Parameter theirs: the sender's counters, which are corrected for the replicas that it has forgotten.
-    func compareSeals(of head: StateImport.Head, _ positions: [Int], _ theirs: inout [UInt64])
-        -> SealComparison
+    func compareSeals(of head: StateStreamDecoder.Header, _ positions: [Int], _ theirs: inout [UInt64])
+        -> SealDifferences
     {
-        var review = SealComparison()
+        var review = SealDifferences()
         var rows: [Int: Int] = [:]
         for (row, index) in positions.enumerated() where index != 0 { rows[index] = row }
         for index in standings.indices.dropFirst() where standings[index] != .free {
             if let row = rows[index], !head.standings[row].wasForgottenEarlier {
-                compareEnds(of: index, with: row, of: head, positions, &review)
+                compareReplicaSeals(of: index, with: row, of: head, positions, &review)
             } else if standings[index].hasContext,
                 rows[index] != nil || head.hasForgotten(replicas.names[index])
             {
-                theirs[index] = estimateEnd(of: index, forgottenBy: head, &review)
+                theirs[index] = estimateLastSeenCounter(of: index, forgottenBy: head, &review)
             }
         }
         return review
     }
 
     /// Compares both sides' seals of a replica that both know, and reopens the seal if they disagree.
-    private func compareEnds(
-        of index: Int, with row: Int, of head: StateImport.Head, _ positions: [Int],
-        _ review: inout SealComparison
+    private func compareReplicaSeals(
+        of index: Int, with row: Int, of head: StateStreamDecoder.Header, _ positions: [Int],
+        _ review: inout SealDifferences
     ) {
-        let own = standings[index].agreedEnd(seen: seen[index])
-        let other = head.standings[row].agreedEnd(seen: head.seen[row])
+        let own = standings[index].sealedLastCounter(seenCounter: seen[index])
+        let other = head.standings[row].sealedLastCounter(seenCounter: head.seen[row])
         if let other, head.seen[row] < seen[index], !standings[index].wasForgottenEarlier {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
                 !head.hasSeen(replicas.globalDot(by))
@@ -135,8 +136,8 @@ extension ReplicatedStore {
     }
 
     /// Estimates how many of a replica's changes the sender had seen before it forgot that replica.
-    private func estimateEnd(
-        of index: Int, forgottenBy head: StateImport.Head, _ review: inout SealComparison
+    private func estimateLastSeenCounter(
+        of index: Int, forgottenBy head: StateStreamDecoder.Header, _ review: inout SealDifferences
     ) -> UInt64 {
         if case .sealed(let by, let counter, _) = standings[index] {
             if head.hasSeen(replicas.globalDot(by)) { return seen[index] }
@@ -149,7 +150,7 @@ extension ReplicatedStore {
         // Require a state transfer. Even if the departed replica's changes have left no value, they may have removed values that
         // the sender still has.
         review.requiresTransfer = true
-        let participants: Set<UInt64> = participants(inSealOf: replicas.names[index], head)
+        let participants: Set<UInt64> = sealParticipantHashes(for: replicas.names[index], in: head)
         if participants.contains(replica.hash) { return seen[index] }
         var known: UInt64 = 0
         for (other, name) in replicas.names.enumerated()
@@ -164,20 +165,22 @@ extension ReplicatedStore {
 
     /// Returns the hashes of the replicas that the sender's group knew when it sealed `departed`. The seal covers all changes of
     /// `departed` that these replicas had.
-    private func participants(inSealOf departed: ReplicaID, _ head: StateImport.Head) -> Set<UInt64> {
+    private func sealParticipantHashes(for departed: ReplicaID, in head: StateStreamDecoder.Header) -> Set<
+        UInt64
+    > {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
         // Include this replica if the sender's group has retired an earlier epoch of it, after a clean shutdown or before a disk
         // rollback.
         for (index, name) in replicas.names.enumerated()
-        where standings[index] == .left && name.isSucceeded(by: replica) && head.hasRetired(name) {
+        where standings[index] == .left && name.isEarlierEpoch(of: replica) && head.hasRetired(name) {
             hashes.insert(replica.hash)
         }
         // Include each replica that has seen more changes of the departed replica's next epoch than this store has. Such a
         // replica was connected to the sealer.
         for (column, successor) in head.replicas.enumerated()
-        where departed.isSucceeded(by: successor) && !hasAllChanges(of: successor) {
+        where departed.isEarlierEpoch(of: successor) && !hasAllChanges(of: successor) {
             for (row, context) in head.contexts.enumerated()
-            where column < context.count && context[column] > counter(of: successor) {
+            where column < context.count && context[column] > lastSeenCounter(of: successor) {
                 hashes.insert(head.replicas[row].hash)
             }
         }
@@ -186,7 +189,7 @@ extension ReplicatedStore {
 
     /// Marks a replica as sealed by the next local change, which `forceStateTransfer` writes.
     private func reopenSeal(
-        _ index: Int, at counter: UInt64, _ time: HybridTime, _ review: inout SealComparison
+        _ index: Int, at counter: UInt64, _ time: HybridTimestamp, _ review: inout SealDifferences
     ) {
         review.reopened[index] = .sealed(by: LocalDot(0, seen[0] + 1), at: counter, time: time)
         review.requiresTransfer = true
@@ -196,7 +199,7 @@ extension ReplicatedStore {
     ///
     /// Retiring a replica declared that all replicas had seen all its changes. That must not extend to the changes that the seal
     /// missed, or a removal would delete values that its origin never had.
-    mutating func limitContexts(_ review: SealComparison) {
+    mutating func capContextsOfReopenedSeals(_ review: SealDifferences) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
                 contexts[other][index] = min(contexts[other][index], seen[index])
@@ -205,10 +208,10 @@ extension ReplicatedStore {
     }
 
     /// Applies the reopened seals. Call it after the sender's lifecycle states are adopted, and before any other change.
-    mutating func applyReopenedSeals(_ review: SealComparison, at now: Now) {
+    mutating func applyReopenedSeals(_ review: SealDifferences, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
-            log.drop(of: index, upTo: .max)
+            log.dropRecords(ofOrigin: index, upTo: .max)
         }
         if review.requiresTransfer { forceStateTransfer(at: now) }
     }
@@ -216,11 +219,11 @@ extension ReplicatedStore {
     /// Writes a change that peers can get only by a state transfer.
     private mutating func forceStateTransfer(at now: Now) {
         if let delta = writeNoOp(at: now) { joined.append(delta.encoded()) }
-        log.drop(of: 0, upTo: .max)
+        log.dropRecords(ofOrigin: 0, upTo: .max)
     }
 
     /// Returns, for each of these replicas, the keys that still hold its changes. Replicas without such keys are omitted.
-    func possiblyDeletedValues(of indices: [Int]) -> [PossiblyDeletedValues] {
+    func possiblyDeletedValues(writtenBy indices: [Int]) -> [PossiblyDeletedValues] {
         indices.compactMap { index in
             var keys: [ByteString] = []
             for entry in entries.entries {
@@ -235,7 +238,7 @@ extension ReplicatedStore {
     }
 }
 
-extension StateImport.Head {
+extension StateStreamDecoder.Header {
     fileprivate func hasRetired(_ name: ReplicaID) -> Bool {
         replicas.firstIndex(of: name).map { standings[$0].isRetired } ?? hasForgotten(name)
     }

@@ -5,7 +5,7 @@
 //
 //   A replica has left once a later epoch of it is known, or it was removed (`removeReplica`). A store that knows this accepts the
 //   replica's changes only through replicas that already had them, and reports that in its digests, with the counter that it has
-//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`markLeft`). Once every live replica has
+//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`markReplicaAsLeft`). Once every live replica has
 //   reported the same counter, none can get more changes: the first to do so would need another that already had more. Then the
 //   live replica with the lowest id writes a seal, which is a change like any other.
 //
@@ -33,8 +33,8 @@ enum ReplicaLifecycle: Hashable, Sendable {
     case left
     /// The replica's last change was agreed (sealed) by the change `by`, at `time`. `at` is the replica's last counter, unless
     /// the seal was reopened (ReplicatedStore+Reopen.swift).
-    case sealed(by: LocalDot, at: UInt64, time: HybridTime)
-    case retired(time: HybridTime)
+    case sealed(by: LocalDot, at: UInt64, time: HybridTimestamp)
+    case retired(time: HybridTimestamp)
     /// The replica index is unused.
     case free
 
@@ -49,24 +49,24 @@ struct DepartedReplica: Hashable, Sendable {
 }
 
 /// The statement, made by the change `by`, that a replica's changes end with `counter`.
-struct Seal: Hashable, Sendable {
+struct ReplicaSeal: Hashable, Sendable {
     var replica: ReplicaID
     var counter: UInt64
     var by: Dot
 }
 
 extension ReplicatedStore {
-    func isLive(_ index: Int) -> Bool { standings[index] == .live }
+    func isLive(replicaAt index: Int) -> Bool { standings[index] == .live }
 
     /// Removes a replica permanently, because its directory no longer exists. If it returns anyway, it is rejected.
     ///
     /// - Returns: whether any epoch of the replica was known.
     @discardableResult
-    package mutating func removeReplica(_ hash: UInt64) -> Bool {
+    package mutating func removeReplica(withHash hash: UInt64) -> Bool {
         var isKnown = false
         for (index, name) in replicas.names.enumerated() where index != 0 && name.hash == hash {
             isKnown = true
-            if isLive(index) { markLeft(index) }
+            if isLive(replicaAt: index) { markReplicaAsLeft(at: index) }
         }
         if isKnown { removed.insert(hash) }
         return isKnown
@@ -74,10 +74,11 @@ extension ReplicatedStore {
 
     /// Marks as left every epoch that has a known successor, and every epoch of a removed replica that became known after the removal.
     mutating func markSupersededEpochs() {
-        for index in standings.indices.dropFirst() where isLive(index) {
+        for index in standings.indices.dropFirst() where isLive(replicaAt: index) {
             let name = replicas.names[index]
-            if removed.contains(name.hash) || replicas.names.contains(where: { name.isSucceeded(by: $0) }) {
-                markLeft(index)
+            if removed.contains(name.hash) || replicas.names.contains(where: { name.isEarlierEpoch(of: $0) })
+            {
+                markReplicaAsLeft(at: index)
             }
         }
     }
@@ -86,9 +87,9 @@ extension ReplicatedStore {
     ///
     /// The buffered deltas of all departed replicas are dropped. They could raise such a counter later, although a power failure
     /// may have erased them everywhere else. Any replica that has them sends them again.
-    mutating func markLeft(_ index: Int) {
+    mutating func markReplicaAsLeft(at index: Int) {
         standings[index] = .left
-        let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
+        let departed = Set(standings.indices.filter { !isLive(replicaAt: $0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
@@ -103,23 +104,26 @@ extension ReplicatedStore {
     }
 
     /// The seals that not every live replica is known to have seen.
-    var unacknowledgedSeals: [Seal] {
-        var seals: [Seal] = []
+    var unacknowledgedSeals: [ReplicaSeal] {
+        var seals: [ReplicaSeal] = []
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, let counter, _) = standing else { continue }
             let last: UInt64 = max(counter, seen[index])
-            seals.append(Seal(replica: replicas.names[index], counter: last, by: replicas.globalDot(by)))
+            seals.append(
+                ReplicaSeal(replica: replicas.names[index], counter: last, by: replicas.globalDot(by)))
         }
         return seals.sorted { $0.replica < $1.replica }
     }
 
     /// Records which replicas a live peer considers to have left, and its counters for them.
-    mutating func observe(closed: [DepartedReplica], version: VersionVector, of replica: ReplicaID) {
+    mutating func recordPeerDepartures(
+        _ closed: [DepartedReplica], version: VersionVector, reportedBy replica: ReplicaID
+    ) {
         guard let position = replicas.position(of: replica), position != 0 else { return }
         closings[position] = [:]
         for closing in closed {
             guard let other = replicas.position(of: closing.replica), other != 0 else { continue }
-            if closing.isRemoved { removeReplica(closing.replica.hash) }
+            if closing.isRemoved { removeReplica(withHash: closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
         // Also record the peer's counters for replicas of which this store has no changes.
@@ -132,9 +136,9 @@ extension ReplicatedStore {
     /// Seals the departed replicas whose last counter all live replicas agree on, if this replica has the lowest id among them.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
-    package mutating func sealAgreedReplicas(at now: Now) -> Delta? {
+    package mutating func sealDepartedReplicas(at now: Now) -> Delta? {
         markSupersededEpochs()
-        let live = standings.indices.filter { isLive($0) }
+        let live = standings.indices.filter { isLive(replicaAt: $0) }
         // Don't seal while no other live replica is known, because this one can't tell which changes others have seen.
         guard live.count > 1 else { return nil }
         guard live.allSatisfy({ $0 == 0 || replica < replicas.names[$0] }) else { return nil }
@@ -146,11 +150,11 @@ extension ReplicatedStore {
             if counter > 0 { dots.append(Dot(replicas.names[index], counter)) }
         }
         guard !dots.isEmpty else { return nil }
-        return commit(seals: dots.sorted(), at: now)
+        return commitSeals(dots.sorted(), at: now)
     }
 
     /// Whether the replica's seal was seen before the local change `counter`.
-    func isSealed(_ replica: ReplicaID, before counter: UInt64) -> Bool {
+    func isSealed(_ replica: ReplicaID, beforeLocalCounter counter: UInt64) -> Bool {
         guard let position = replicas.position(of: replica) else { return false }
         switch standings[position] {
         case .live, .left, .free: return false
@@ -160,7 +164,7 @@ extension ReplicatedStore {
     }
 
     /// Applies a local or remote seal, in causal order.
-    mutating func applySeal(_ dot: Dot, _ change: Change) {
+    mutating func applySeal(_ dot: Dot, _ change: OperationWithContext) {
         lastSeal = max(lastSeal, change.time)
         guard let position = replicas.position(of: dot.replica), position != 0 else { return }
         switch standings[position] {
@@ -172,15 +176,16 @@ extension ReplicatedStore {
 
     /// Extends a replica's causal context by the seals that it has seen. Seeing a seal implies seeing all changes of the sealed
     /// replica, although later deltas don't state that.
-    mutating func extendContextBySeals(_ replica: Int) {
+    mutating func extendCausalContextBySeals(of replica: Int) {
         var hasMore = true
         while hasMore {
             hasMore = false
             for (index, standing) in standings.enumerated() {
-                guard case .sealed(let by, let counter, _) = standing, covers(contexts[replica], by),
+                guard case .sealed(let by, let counter, _) = standing,
+                    isCovered(byCounters: contexts[replica], dot: by),
                     index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
-                raiseContext(of: replica, index, to: counter)
+                raiseCausalContext(of: replica, forOrigin: index, to: counter)
                 // Repeat, because the sealed replica may itself have sealed another.
                 hasMore = true
             }
@@ -188,18 +193,24 @@ extension ReplicatedStore {
     }
 
     /// Retires the sealed replicas whose seal every live replica has seen.
-    mutating func retire() {
-        for other in standings.indices.dropFirst() where isLive(other) { extendContextBySeals(other) }
+    mutating func retireSealedReplicas() {
+        for other in standings.indices.dropFirst() where isLive(replicaAt: other) {
+            extendCausalContextBySeals(of: other)
+        }
         for (index, standing) in standings.enumerated() {
-            if standing == .left, seen[index] == 0, isUnseenByPeers(index) { releaseIndex(index) }
+            if standing == .left, seen[index] == 0, hasNoChangesAtPeers(replicaAt: index) {
+                releaseReplicaIndex(index)
+            }
             guard case .sealed(let by, _, let time) = standing else { continue }
             guard
-                standings.indices.dropFirst().allSatisfy({ !isLive($0) || covers(contexts[$0], by) })
+                standings.indices.dropFirst().allSatisfy({
+                    !isLive(replicaAt: $0) || isCovered(byCounters: contexts[$0], dot: by)
+                })
                     || mutant == .retiresEarly
             else { continue }
-            retire(index, time)
+            retireReplica(at: index, sealTime: time)
         }
-        retireSealsOfRetired()
+        retireReplicasSealedByRetired()
         if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum {
             forgetUnusedReplicas()
         }
@@ -207,35 +218,37 @@ extension ReplicatedStore {
 
     /// Retires the replicas that were sealed by a retired replica. Version vectors omit retired replicas, so no digest would ever
     /// show that a peer has seen those seals.
-    private mutating func retireSealsOfRetired() {
+    private mutating func retireReplicasSealedByRetired() {
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
                 continue
             }
-            markRetired(index, time)
+            markReplicaAsRetired(at: index, sealTime: time)
             // Start over, because the newly retired replica may itself have sealed another.
-            return retireSealsOfRetired()
+            return retireReplicasSealedByRetired()
         }
     }
 
-    func covers(_ counters: [UInt64], _ dot: LocalDot) -> Bool {
+    func isCovered(byCounters counters: [UInt64], dot: LocalDot) -> Bool {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
     /// Retires a replica whose changes all live replicas have seen, and raises the live replicas' causal contexts to include
     /// those changes. The contexts of departed replicas aren't raised, because their deltas that are still in flight may have
     /// seen less.
-    private mutating func retire(_ index: Int, _ time: HybridTime) {
-        markRetired(index, time)
-        for other in contexts.indices where isLive(other) { raiseContext(of: other, index, to: .max) }
+    private mutating func retireReplica(at index: Int, sealTime time: HybridTimestamp) {
+        markReplicaAsRetired(at: index, sealTime: time)
+        for other in contexts.indices where isLive(replicaAt: other) {
+            raiseCausalContext(of: other, forOrigin: index, to: .max)
+        }
     }
 
     /// Marks a replica as retired without raising any causal contexts, as when another store reports the retirement. A live
     /// replica whose disk has lost data may lack some of the retired replica's changes. Its first delta then states its context.
-    mutating func markRetired(_ index: Int, _ time: HybridTime) {
+    mutating func markReplicaAsRetired(at index: Int, sealTime time: HybridTimestamp) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
-        log.drop(of: index, upTo: .max)
+        log.dropRecords(ofOrigin: index, upTo: .max)
         closings[index] = nil
     }
 
@@ -243,19 +256,21 @@ extension ReplicatedStore {
     mutating func forgetUnusedReplicas() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
-        let isAnyoneExpected = standings.indices.contains { mayReturn($0) }
+        let isAnyoneExpected = standings.indices.contains { mayRejoin(replicaAt: $0) }
         for (index, standing) in standings.enumerated() where !isUsed[index] {
             guard case .retired(let time) = standing, !hasUnretiredEarlierEpoch(index) else { continue }
-            if !isAnyoneExpected || !isOnlyKnownEpoch(index) { forget(index, time) }
+            if !isAnyoneExpected || !isOnlyKnownEpoch(replicaAt: index) {
+                forgetReplica(at: index, sealTime: time)
+            }
         }
         // Remember how many retired replicas remain, because another full scan is worthwhile only after several more are retired.
         retiredInUse = standings.count { $0.isRetired }
     }
 
     /// Returns whether every live peer has reported that it has no changes of the replica.
-    private func isUnseenByPeers(_ index: Int) -> Bool {
+    private func hasNoChangesAtPeers(replicaAt index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
-            !isLive(other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
+            !isLive(replicaAt: other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
     }
 
@@ -264,13 +279,13 @@ extension ReplicatedStore {
     private func hasUnretiredEarlierEpoch(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
-            standings[$0].hasContext && replicas.names[$0].isSucceeded(by: name)
+            standings[$0].hasContext && replicas.names[$0].isEarlierEpoch(of: name)
         }
     }
 
-    private mutating func forget(_ index: Int, _ time: HybridTime) {
+    private mutating func forgetReplica(at index: Int, sealTime time: HybridTimestamp) {
         let name = replicas.names[index]
-        releaseIndex(index)
+        releaseReplicaIndex(index)
         if replicas.names.contains(where: { $0.hash == name.hash }) {
             forgotten[name.hash] = max(forgotten[name.hash] ?? 0, name.epoch)
         } else {
@@ -281,15 +296,15 @@ extension ReplicatedStore {
     }
 
     /// Frees the replica's index.
-    private mutating func releaseIndex(_ index: Int) {
-        replicas.remove(index)
+    private mutating func releaseReplicaIndex(_ index: Int) {
+        replicas.removeReplica(at: index)
         seen[index] = 0
         standings[index] = .free
         advancedReplicas.removeAll { $0 == index }
         contexts[index] = []
         for other in contexts.indices where index < contexts[other].count { contexts[other][index] = 0 }
         unsettled.clearReplicaIndex(index)
-        absences.forget(index)
+        absences.forgetReplica(at: index)
         closings[index] = nil
         for other in closings.keys { closings[other]?[index] = nil }
     }

@@ -20,7 +20,7 @@ import Primitives
 
 package struct ReplicatedStore: Sendable {
     /// The entries by key. A copy of the store, such as a snapshot, shares all pages except those that change afterwards.
-    var entries: HashTable<Entry>
+    var entries: HashTable<CRDTKeyEntry>
     /// The total memory footprint of the entries, in bytes.
     var entryBytes = 0
     var replicas = ReplicaTable()
@@ -46,8 +46,8 @@ package struct ReplicatedStore: Sendable {
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
     /// `lastSeal` is the time of the latest seal that this store has seen. `horizon` is the time of the latest seal of a replica
     /// that has since been forgotten in all its epochs.
-    package internal(set) var lastSeal = HybridTime(raw: 0)
-    package internal(set) var horizon = HybridTime(raw: 0)
+    package internal(set) var lastSeal = HybridTimestamp(raw: 0)
+    package internal(set) var horizon = HybridTimestamp(raw: 0)
     /// The highest forgotten epoch of each known replica, by replica hash.
     var forgotten: [UInt64: UInt32] = [:]
     /// The hashes of permanently removed replicas. Each is retained as long as one of its epochs is known.
@@ -57,7 +57,7 @@ package struct ReplicatedStore: Sendable {
     /// The number of retired replicas that were still needed after the last scan.
     var retiredInUse = 0
     /// The time of this replica's first change in any epoch; zero if it has made none.
-    package internal(set) var birth = HybridTime(raw: 0)
+    package internal(set) var birth = HybridTimestamp(raw: 0)
     package internal(set) var statistics = Statistics()
     /// Mutations that correct the keyspace after a commit: for a floating-point sum that rounds differently here, or a sum that
     /// overflowed 64 bits.
@@ -70,9 +70,9 @@ package struct ReplicatedStore: Sendable {
     var room = CompactWriter()
     /// The encoded deltas that were joined, in order, until they are collected for the durable log.
     package var joined: [[UInt8]] = []
-    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `Amendment`.
-    var amendments: [ByteString: Amendment] = [:]
-    /// Whether lists may have elements from `mesh state import --anew`; see `HybridTime.isReimported`.
+    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `ConflictAmendment`.
+    var amendments: [ByteString: ConflictAmendment] = [:]
+    /// Whether lists may have elements from `mesh state import --anew`; see `HybridTimestamp.isReimported`.
     var hasReimportedLists = false
     /// Whether the durable log is being replayed. Until `finishRestoring` is called, this replica's own deltas are joined too.
     var isRestoring = false
@@ -95,7 +95,7 @@ package struct ReplicatedStore: Sendable {
         case retiresEarly
         /// Changes of a forgotten replica are treated as new.
         case recallsForgotten
-        /// Conflicts cause no follow-up changes; see `Amendment`.
+        /// Conflicts cause no follow-up changes; see `ConflictAmendment`.
         case neverAmends
     }
 
@@ -130,7 +130,7 @@ package struct ReplicatedStore: Sendable {
     package var keyCount: Int { entries.count }
 
     /// Returns a replica's index, registering the replica if it is new. Returns nil if the table is full.
-    mutating func intern(_ replica: ReplicaID) -> Int? {
+    mutating func registerReplica(_ replica: ReplicaID) -> Int? {
         if let position = replicas.position(of: replica) { return position }
         guard let position = replicas.intern(replica) else { return nil }
         while seen.count <= position {
@@ -147,9 +147,9 @@ extension ReplicatedStore {
     /// Applies an operation whose dependencies have all been applied.
     ///
     /// - Parameter mutations: receives the mutations that the keyspace must apply.
-    mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
+    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         switch change.operation.action {
-        case .deleteAll: return deleteAll(change, &mutations)
+        case .deleteAll: return applyDeleteAll(change, &mutations)
         case .seal(let dot): return applySeal(dot, change)
         case .begin: return
         default: break
@@ -160,24 +160,24 @@ extension ReplicatedStore {
         detectConflict(change, meeting)
     }
 
-    private mutating func applyToKey(_ change: Change, _ mutations: inout [Mutation]) {
+    private mutating func applyToKey(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         let key = change.operation.key
         guard let index = entries.index(of: key) else {
-            var entry = Entry()
+            var entry = CRDTKeyEntry()
             entry.modifyContents { $0.apply(change, &mutations) }
             if !entry.isEmpty { entries.insert(key, entry) }
             if !entry.isEmpty { entryBytes += entry.footprint }
-            trackForCollection(entry, key)
+            trackForGarbageCollection(entry, key)
             return
         }
-        if changeEntry(at: index, { $0.apply(change, &mutations) }) {
-            trackForCollection(entries[index].value, key)
+        if modifyEntry(at: index, { $0.apply(change, &mutations) }) {
+            trackForGarbageCollection(entries[index].value, key)
         }
     }
 
     /// Modifies an entry's contents. Returns false if the entry became empty, in which case it is removed.
     @discardableResult
-    mutating func changeEntry(at index: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
+    mutating func modifyEntry(at index: Int, _ body: (inout CRDTKeyEntry.Contents) -> Void) -> Bool {
         entryBytes -= entries[index].value.footprint
         entries[index].value.modifyContents(body)
         guard !entries[index].value.isEmpty else {
@@ -189,13 +189,13 @@ extension ReplicatedStore {
     }
 
     /// Tracks the key for garbage collection if its entry has invisible metadata.
-    private mutating func trackForCollection(_ entry: Entry, _ key: ByteString) {
+    private mutating func trackForGarbageCollection(_ entry: CRDTKeyEntry, _ key: ByteString) {
         guard !entry.isPlain, entry.contents.hasInvisibleData else { return }
         unsettled.insert(key)
     }
 
-    private mutating func deleteAll(_ change: Change, _ mutations: inout [Mutation]) {
-        var one = Operation(key: change.operation.key, action: .delete([]))
+    private mutating func applyDeleteAll(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+        var one = CRDTOperation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
         // Remove plain strings directly. Iterate backwards, so that a removal doesn't move an entry that hasn't been visited yet.
         for index in (0..<entries.count).reversed() where amendments.isEmpty {
@@ -208,7 +208,7 @@ extension ReplicatedStore {
         for key in entries.keys.sorted() {
             one.key = key
             apply(
-                Change(
+                OperationWithContext(
                     operation: one, dot: change.dot, time: change.time, context: change.context,
                     replicas: change.replicas), &fine)
         }
@@ -232,7 +232,7 @@ struct GarbageCollectionQueue: Sendable {
     mutating func deferCollection(_ key: ByteString) { kept.insert(key) }
 
     /// Resumes garbage collection of the deferred keys, once all absent replicas are back.
-    mutating func resumeDeferred() {
+    mutating func resumeDeferredCollection() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)
         kept = []
@@ -240,7 +240,7 @@ struct GarbageCollectionQueue: Sendable {
 
     var isEmpty: Bool { open.isEmpty && closed.isEmpty && kept.isEmpty }
 
-    mutating func closeGeneration(_ seen: [UInt64]) {
+    mutating func closeGeneration(seenCounters seen: [UInt64]) {
         guard closed.isEmpty else { return }
         closed = open.sorted()
         open = []

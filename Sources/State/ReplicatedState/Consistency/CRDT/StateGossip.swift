@@ -34,7 +34,7 @@ package struct StateGossip: Sendable {
         /// A state transfer couldn't tell whether these values were deleted, and has kept them.
         case kept(PossiblyDeletedValues)
         case apply([Mutation])
-        /// A peer may have acknowledged more of this replica's changes; see `acknowledgementCount`.
+        /// A peer may have acknowledged more of this replica's changes; see `peerCount`.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
         /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
@@ -59,7 +59,7 @@ package struct StateGossip: Sendable {
     var digests: UInt64 = 0
 
     /// The group that these replicas belong to.
-    let group: StateGroup?
+    let group: StateGroupID?
     /// The number of elements from which a delta counts as large. A large delta isn't joined immediately, but is left in
     /// `deferred` until `join` is called with it.
     var largeElements = Int.max
@@ -74,16 +74,16 @@ package struct StateGossip: Sendable {
     /// relay to a peer at a time.
     package var fewPeers = Limits.gossipFewPeers
 
-    package init(group: StateGroup? = nil) { self.group = group }
+    package init(group: StateGroupID? = nil) { self.group = group }
 }
 
 package enum GossipRefusal: Error, Equatable, Sendable {
-    case malformed(CompactError)
-    case join(JoinError)
+    case malformed(CompactDecodingError)
+    case join(DeltaApplicationError)
     case unknownPeer
     case tooManyPeers(maximum: Int)
     /// The peer belongs to another workload or trust domain. A nil group means that it belongs to none.
-    case otherGroup(StateGroup?, own: StateGroup?)
+    case otherGroup(StateGroupID?, own: StateGroupID?)
 }
 
 extension StateGossip {
@@ -91,22 +91,22 @@ extension StateGossip {
         _ input: Input, store: inout ReplicatedStore, at now: Now, effects: inout [Effect]
     ) {
         switch input {
-        case .peerUp(let id): peerUp(id, store, now, &effects)
+        case .peerUp(let id): handlePeerConnected(id, store, now, &effects)
         case .peerDown(let id):
             peers.removeAll { $0.id == id }
             if peers.isEmpty { nextDeadline = nil }
-        case .message(let id, let bytes): receive(bytes, from: id, &store, now, &effects)
+        case .message(let id, let bytes): handleMessage(bytes, from: id, &store, now, &effects)
         case .committed: for index in peers.indices { sendPendingDeltas(index, store, &effects) }
-        case .deadline: tick(&store, now, &effects)
+        case .deadline: handleTimer(&store, now, &effects)
         }
     }
 
     /// Returns the number of peers that have this replica's changes up to and including `counter`.
-    package func acknowledgementCount(of counter: UInt64, store: ReplicatedStore) -> Int {
+    package func peerCount(acknowledging counter: UInt64, store: ReplicatedStore) -> Int {
         peers.count { $0.known[store.replica] >= counter }
     }
 
-    private mutating func peerUp(
+    private mutating func handlePeerConnected(
         _ id: InstanceID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         peers.removeAll { $0.id == id }
@@ -116,33 +116,33 @@ extension StateGossip {
         }
         let index = peers.firstIndex { id.bytes.lexicographicallyPrecedes($0.id.bytes) } ?? peers.count
         peers.insert(Peer(id: id), at: index)
-        sendDigest(digest(store), wantsAnswer: true, index, now, &effects)
+        sendDigest(makeDigest(of: store), wantsAnswer: true, index, now, &effects)
         if nextDeadline == nil { nextDeadline = now.monotonic + Limits.gossipInterval }
     }
 
-    private mutating func tick(_ store: inout ReplicatedStore, _ now: Now, _ effects: inout [Effect]) {
+    private mutating func handleTimer(_ store: inout ReplicatedStore, _ now: Now, _ effects: inout [Effect]) {
         guard let due = nextDeadline, now.monotonic >= due else { return }
         nextDeadline = now.monotonic + Limits.gossipInterval
         let isMet = peers.contains { $0.replica != nil }
         for delta in [
-            isMet ? store.writeFirstChange(at: now) : nil, store.deleteExpired(at: now),
-            store.sealAgreedReplicas(at: now),
+            isMet ? store.writeFirstChange(at: now) : nil, store.deleteOverdueExpiredKeys(at: now),
+            store.sealDepartedReplicas(at: now),
         ] {
             if let delta { effects.append(.joined(delta.encoded())) }
         }
-        let digest = digest(store)
+        let digest = makeDigest(of: store)
         let told = selectDigestRecipients(digest)
         for index in peers.indices {
             if told.contains(index) {
                 sendDigest(digest, wantsAnswer: peers[index].pace.isQuiet, index, now, &effects)
             }
-            tickTransfer(index, &effects)
+            handleTransferTimer(index, &effects)
             sendPendingDeltas(index, store, &effects)
         }
     }
 
     /// Returns the store's digest without a sequence number, so that digests with the same contents compare equal.
-    func digest(_ store: ReplicatedStore) -> GossipMessage.Digest {
+    func makeDigest(of store: ReplicatedStore) -> GossipMessage.Digest {
         GossipMessage.Digest(
             group: group, replica: store.replica, version: store.version, wantsAnswer: false, number: 0,
             birth: store.birth, lastSeal: store.lastSeal, closed: store.departedReplicas,
@@ -172,7 +172,7 @@ extension StateGossip {
 // MARK: - Receiving
 
 extension StateGossip {
-    private mutating func receive(
+    private mutating func handleMessage(
         _ bytes: [UInt8], from id: InstanceID, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
@@ -181,14 +181,16 @@ extension StateGossip {
             return
         }
         statistics.messagesReceived += 1
-        peers[index].recordMessage(at: now.monotonic)
+        peers[index].recordMessageReceived(at: now.monotonic)
         let message: GossipMessage
         do { message = try GossipMessage(encoded: bytes) } catch {
             effects.append(.refused(id, .malformed(error)))
             return
         }
         if case .digest(let digest) = message {
-            if digest.wantsAnswer { sendDigest(self.digest(store), wantsAnswer: false, index, now, &effects) }
+            if digest.wantsAnswer {
+                sendDigest(self.makeDigest(of: store), wantsAnswer: false, index, now, &effects)
+            }
             return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
@@ -198,21 +200,21 @@ extension StateGossip {
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
         // Ignore all other messages from a peer that has left, or that hasn't sent an accepted digest: see `ReplicaLifecycle`.
-        guard store.isAdmitted(peers[index].replica) else { return }
+        guard store.acceptsChanges(from: peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
         case .digest, .refused: break
         case .deltas(let deltas): receiveDeltas(deltas, index, &store, now, &effects)
-        case .part(let part): receivePart(part, index, &store, now, &effects)
+        case .part(let part): receiveDeltaFragment(part, index, &store, now, &effects)
         case .acknowledgement(let version, let progress):
             receiveAcknowledgement(version, progress, index, store, &effects)
-        case .truncated(let origin): beginTransfer(origin, index, store, now, &effects)
+        case .truncated(let origin): handleTruncatedLog(origin, index, store, now, &effects)
         case .rangesAsked(let session, let round, let questions):
             answerRangeQueries(session, round, questions, index, store, &effects)
         case .rangesAnswered(let session, let round, let answers):
-            receiveAnswers(session, round, answers, index, &effects)
+            handleRangeReplies(session, round, answers, index, &effects)
         case .stateWanted(let session, let offset): sendStatePieces(session, offset, index, &effects)
-        case .statePiece(let piece): receivePiece(piece, index, &store, now, &effects)
+        case .statePiece(let piece): handleStateChunk(piece, index, &store, now, &effects)
         }
     }
 
@@ -236,7 +238,7 @@ extension StateGossip {
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
         guard !hasOtherActiveEpoch(replica, store, now, &effects) else { return }
-        do throws(JoinError) { try store.admit(digest) } catch {
+        do throws(DeltaApplicationError) { try store.admitSender(of: digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             var isPermanent = false
             if case .gone = error { isPermanent = true }
@@ -244,11 +246,12 @@ extension StateGossip {
         }
         peers[index].replica = replica
         peers[index].isToldTruncated = false
-        store.observe(closed: digest.closed, version: version, of: replica)
-        store.observe(version, of: replica)
-        peers[index].acknowledge(version, nil)
+        store.recordPeerDepartures(digest.closed, version: version, reportedBy: replica)
+        store.recordPeerVersion(version, of: replica)
+        peers[index].handleAcknowledgement(version, nil)
         peers[index].pace.reported = version
-        scheduleRepairs(index, of: replica, at: version, store, now.monotonic)
+        scheduleRetransmissions(
+            toPeerAt: index, replica: replica, version: version, store: store, now: now.monotonic)
         effects.append(.acknowledged)
         sendPendingDeltas(index, store, &effects)
         if let departed = store.replicaWithMissedSeal(in: digest) {
@@ -268,7 +271,7 @@ extension StateGossip {
             // is gone.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
-                sendDigest(digest(store), wantsAnswer: true, index, now, &effects)
+                sendDigest(makeDigest(of: store), wantsAnswer: true, index, now, &effects)
             }
             let since: MonotonicTime = mayBeQuiet ? peer.pace.askedAt ?? now.monotonic : peer.heardAt
             if now.monotonic - since < Limits.gossipInterval * 3 { return true }
@@ -277,20 +280,21 @@ extension StateGossip {
     }
 
     private mutating func receiveAcknowledgement(
-        _ version: VersionVector, _ progress: GossipMessage.PartProgress?, _ index: Int,
+        _ version: VersionVector, _ progress: GossipMessage.DeltaFragmentProgress?, _ index: Int,
         _ store: ReplicatedStore, _ effects: inout [Effect]
     ) {
-        peers[index].acknowledge(version, progress)
+        peers[index].handleAcknowledgement(version, progress)
         if version[store.replica] > 0 { effects.append(.acknowledged) }
         sendPendingDeltas(index, store, &effects)
     }
 
     /// Joins deltas that were deferred.
-    mutating func join(
+    mutating func joinDeferredDeltas(
         _ deltas: [[UInt8]], from id: InstanceID, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
-        guard let index = peers.firstIndex(where: { $0.id == id }), store.isAdmitted(peers[index].replica)
+        guard let index = peers.firstIndex(where: { $0.id == id }),
+            store.acceptsChanges(from: peers[index].replica)
         else { return }
         let before = largeElements
         largeElements = .max
@@ -310,59 +314,61 @@ extension StateGossip {
                 break
             }
             let delta: Delta
-            do throws(CompactError) { delta = try Delta(encoded: bytes) } catch {
+            do throws(CompactDecodingError) { delta = try Delta(encoded: bytes) } catch {
                 effects.append(.refused(peers[index].id, .malformed(error)))
                 break
             }
-            if largeElements != .max, store.isLarge(delta, from: largeElements, isShared: isSnapshotRunning) {
+            if largeElements != .max,
+                store.isLargeDelta(delta, threshold: largeElements, isSnapshotRunning: isSnapshotRunning)
+            {
                 deferred = (Array(deltas[position...]), peers[index].id)
                 break
             }
-            peers[index].recordKnown(delta.origin, delta.to)
-            do throws(JoinError) { mutations += try store.join(delta, at: now) } catch {
+            peers[index].recordKnownChanges(of: delta.origin, upTo: delta.to)
+            do throws(DeltaApplicationError) { mutations += try store.joinDelta(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
-                if case .disputedEnd = error { fetchState(index, store, now, &effects) }
+                if case .disputedEnd = error { startStateTransfer(index, store, now, &effects) }
                 // Stop here, because the following deltas depend on this one. All of them will be sent again.
                 break
             }
             origins[delta.origin] = store.hasAllChanges(of: delta.origin) ? delta.to : 1
         }
-        finishJoin(mutations, &store, now, &effects)
+        emitEffectsOfJoinedDeltas(mutations, &store, now, &effects)
         if deferred != nil, origins.entries.isEmpty { return }
         var seen = VersionVector()
         for entry in origins.entries {
-            let counter = store.counter(of: entry.replica)
+            let counter = store.lastSeenCounter(of: entry.replica)
             seen[entry.replica] =
                 store.hasAllChanges(of: entry.replica) ? max(counter, entry.counter) : counter
         }
         send(.acknowledgement(seen, nil), index, &effects)
     }
 
-    mutating func finishJoin(
+    mutating func emitEffectsOfJoinedDeltas(
         _ mutations: [Mutation], _ store: inout ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         for bytes in store.joined { effects.append(.joined(bytes)) }
         store.joined = []
-        let amended = store.writeAmendments(at: now)
+        let amended = store.writePendingAmendments(at: now)
         if amended != nil { effects.append(.joined(store.committed)) }
         let all = mutations + (amended ?? [])
         if !all.isEmpty { effects.append(.apply(all)) }
         if amended != nil { for index in peers.indices { sendPendingDeltas(index, store, &effects) } }
     }
 
-    private mutating func receivePart(
-        _ part: GossipMessage.Part, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
+    private mutating func receiveDeltaFragment(
+        _ part: GossipMessage.DeltaFragment, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
-        guard part.from > store.counter(of: part.origin) else {
+        guard part.from > store.lastSeenCounter(of: part.origin) else {
             var seen = VersionVector()
-            seen[part.origin] = store.counter(of: part.origin)
+            seen[part.origin] = store.lastSeenCounter(of: part.origin)
             return send(.acknowledgement(seen, nil), index, &effects)
         }
-        if let whole = peers[index].assembly.add(part) {
+        if let whole = peers[index].assembly.addFragment(part) {
             return receiveDeltas([whole], index, &store, now, &effects)
         }
-        let progress = GossipMessage.PartProgress(
+        let progress = GossipMessage.DeltaFragmentProgress(
             origin: part.origin, from: part.from, offset: UInt64(peers[index].assembly.bytes.count))
         send(.acknowledgement(VersionVector(), progress), index, &effects)
     }

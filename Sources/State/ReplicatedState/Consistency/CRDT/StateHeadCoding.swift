@@ -3,28 +3,28 @@
 import Primitives
 
 extension ReplicatedStore {
-    func encodeHead(into out: inout CompactWriter, keyCount: Int) {
+    func encodeStreamHeader(into out: inout CompactWriter, keyCount: Int) {
         let times = [clock.latest, birth, lastSeal, horizon]
-        out.unsigned(UInt64(keyCount))
-        for time in times { out.unsigned(time.raw) }
-        out.unsigned(UInt64(forgotten.count))
+        out.writeVarint(UInt64(keyCount))
+        for time in times { out.writeVarint(time.raw) }
+        out.writeVarint(UInt64(forgotten.count))
         for hash in forgotten.keys.sorted() {
             ReplicaID(hash: hash, epoch: forgotten[hash] ?? 0).encode(into: &out)
         }
-        out.unsigned(UInt64(removed.count))
-        for hash in removed.sorted() { out.fixedUInt64(hash) }
-        out.unsigned(UInt64(standings.count))
+        out.writeVarint(UInt64(removed.count))
+        for hash in removed.sorted() { out.writeFixedUInt64(hash) }
+        out.writeVarint(UInt64(standings.count))
         for (index, standing) in standings.enumerated() {
             standing.encode(into: &out, seen: seen[index])
             if standing == .free { continue }
             replicas.names[index].encode(into: &out)
-            out.unsigned(seen[index])
+            out.writeVarint(seen[index])
         }
         for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
                 // Each replica's context (the counters it has seen) is encoded as its lag behind this store, which is usually zero.
                 let context = index == 0 ? seen : contexts[index]
-                out.unsigned(counter - min(counter, other < context.count ? context[other] : 0))
+                out.writeVarint(counter - min(counter, other < context.count ? context[other] : 0))
             }
         }
     }
@@ -42,74 +42,78 @@ extension ReplicaLifecycle {
 
     fileprivate func encode(into out: inout CompactWriter, seen: UInt64) {
         switch self {
-        case .free: out.byte(Code.free.rawValue)
-        case .live: out.byte(Code.live.rawValue)
-        case .left: out.byte(Code.left.rawValue)
+        case .free: out.writeByte(Code.free.rawValue)
+        case .live: out.writeByte(Code.live.rawValue)
+        case .left: out.writeByte(Code.left.rawValue)
         case .sealed(let by, let counter, let time):
-            out.byte(Code.sealed.rawValue)
+            out.writeByte(Code.sealed.rawValue)
             // Decoders reject a counter of zero, which a reopened seal may have. Zero is encoded as `seen + 1`, which is
             // unambiguous because no seal's counter exceeds `seen`.
             let end: UInt64 = counter == 0 ? seen + 1 : counter
-            for number in [UInt64(by.replica), by.counter, end, time.raw] { out.unsigned(number) }
+            for number in [UInt64(by.replica), by.counter, end, time.raw] { out.writeVarint(number) }
         case .retired(let time):
-            out.byte(Code.retired.rawValue)
-            out.unsigned(time.raw)
+            out.writeByte(Code.retired.rawValue)
+            out.writeVarint(time.raw)
         }
     }
 
-    fileprivate init(from reader: inout CompactReader, count: Int) throws(CompactError) {
-        let byte = try reader.byte()
+    fileprivate init(from reader: inout CompactReader, count: Int) throws(CompactDecodingError) {
+        let byte = try reader.readByte()
         guard let code = Code(rawValue: byte) else { throw .unknown(what: "standing", value: UInt64(byte)) }
         switch code {
         case .free: self = .free
         case .live: self = .live
         case .left: self = .left
         case .sealed:
-            let position = try reader.unsigned()
+            let position = try reader.readVarint()
             guard position < UInt64(count) else { throw .unknown(what: "replica", value: position) }
-            let by = LocalDot(Int(position), try reader.counter())
-            self = .sealed(by: by, at: try reader.counter(), time: HybridTime(raw: try reader.unsigned()))
-        case .retired: self = .retired(time: HybridTime(raw: try reader.unsigned()))
+            let by = LocalDot(Int(position), try reader.readChangeCounter())
+            self = .sealed(
+                by: by, at: try reader.readChangeCounter(),
+                time: HybridTimestamp(raw: try reader.readVarint()))
+        case .retired: self = .retired(time: HybridTimestamp(raw: try reader.readVarint()))
         }
     }
 }
 
-extension StateImport.Head {
-    init(from reader: inout CompactReader) throws(CompactError) {
-        let keys = try reader.unsigned()
+extension StateStreamDecoder.Header {
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        let keys = try reader.readVarint()
         guard keys <= 1 << 40 else { throw .tooLarge(what: "keys", count: keys) }
         keyCount = Int(keys)
-        time = HybridTime(raw: try reader.unsigned())
-        birth = HybridTime(raw: try reader.unsigned())
-        lastSeal = HybridTime(raw: try reader.unsigned())
-        horizon = HybridTime(raw: try reader.unsigned())
+        time = HybridTimestamp(raw: try reader.readVarint())
+        birth = HybridTimestamp(raw: try reader.readVarint())
+        lastSeal = HybridTimestamp(raw: try reader.readVarint())
+        horizon = HybridTimestamp(raw: try reader.readVarint())
         forgotten = []
         removed = []
-        for _ in 0..<(try reader.count(of: "forgotten replicas", least: 9)) {
+        for _ in 0..<(try reader.readItemCount(of: "forgotten replicas", minimumItemSize: 9)) {
             forgotten.append(try ReplicaID(from: &reader))
         }
-        for _ in 0..<(try reader.count(of: "removed replicas", least: 8)) {
-            removed.append(try reader.fixedUInt64())
+        for _ in 0..<(try reader.readItemCount(of: "removed replicas", minimumItemSize: 8)) {
+            removed.append(try reader.readFixedUInt64())
         }
         replicas = []
         seen = []
         standings = []
         contexts = []
-        let count = try reader.count(of: "replicas")
+        let count = try reader.readItemCount(of: "replicas")
         guard count > 0, count <= Limits.storeReplicasMaximum else {
             throw .tooLarge(what: "replicas", count: UInt64(count))
         }
         for _ in 0..<count { try decodeReplica(&reader, count) }
-        try checkReplicas(at: reader.offset)
-        for standing in standings { contexts.append(try decodeContext(of: standing, &reader)) }
+        try validateReplicaTable(errorOffset: reader.offset)
+        for standing in standings { contexts.append(try decodeCausalContext(of: standing, &reader)) }
     }
 
-    private mutating func decodeReplica(_ reader: inout CompactReader, _ count: Int) throws(CompactError) {
+    private mutating func decodeReplica(_ reader: inout CompactReader, _ count: Int)
+        throws(CompactDecodingError)
+    {
         let standing = try ReplicaLifecycle(from: &reader, count: count)
         standings.append(standing)
         let name = standing == .free ? ReplicaTable.nobody : try ReplicaID(from: &reader)
         replicas.append(name)
-        let counter = standing == .free ? 0 : try reader.unsigned()
+        let counter = standing == .free ? 0 : try reader.readVarint()
         guard counter <= LocalDot.counterMaximum else { throw .tooLarge(what: "counter", count: counter) }
         seen.append(counter)
         if case .sealed(let by, counter + 1, let time) = standing {
@@ -117,20 +121,20 @@ extension StateImport.Head {
         }
     }
 
-    private func checkReplicas(at offset: Int) throws(CompactError) {
+    private func validateReplicaTable(errorOffset offset: Int) throws(CompactDecodingError) {
         let named = replicas.indices.filter { standings[$0] != .free }
         guard standings[0] == .live, Set(named.map { replicas[$0] }).count == named.count else {
             throw .notCanonical(at: offset)
         }
     }
 
-    private func decodeContext(
+    private func decodeCausalContext(
         of standing: ReplicaLifecycle, _ reader: inout CompactReader
-    ) throws(CompactError) -> [UInt64] {
+    ) throws(CompactDecodingError) -> [UInt64] {
         guard standing.hasContext else { return [] }
         var context = seen
         for (other, counter) in seen.enumerated() where standings[other] != .free {
-            let behind = try reader.unsigned()
+            let behind = try reader.readVarint()
             guard behind <= counter else { throw .tooLarge(what: "counter", count: behind) }
             context[other] = counter - behind
         }

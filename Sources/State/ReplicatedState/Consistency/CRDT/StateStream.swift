@@ -11,14 +11,14 @@
 
 import Primitives
 
-package struct StateExport: Sendable {
+package struct StateStreamEncoder: Sendable {
     static let version: UInt8 = 2
 
     @Boxed private var store: ReplicatedStore
     private let keys: [ByteString]
     private var nextKey = 0
     private var ready: [UInt8]
-    /// The number of bytes of `ready` that `next` has already returned.
+    /// The number of bytes of `ready` that `nextChunk` has already returned.
     private var given = 0
 
     package init(_ store: ReplicatedStore) { self.init(store, keys: store.entries.keys) }
@@ -28,15 +28,15 @@ package struct StateExport: Sendable {
         self.store = store
         self.keys = keys.sorted()
         var head = CompactWriter()
-        head.byte(StateExport.version)
-        store.encodeHead(into: &head, keyCount: keys.count)
+        head.writeByte(StateStreamEncoder.version)
+        store.encodeStreamHeader(into: &head, keyCount: keys.count)
         var framed = CompactWriter()
-        framed.unsigned(UInt64(head.bytes.count))
+        framed.writeVarint(UInt64(head.bytes.count))
         ready = framed.bytes + head.bytes
     }
 
     /// Returns up to `maximum` further bytes of the stream, or nil at its end.
-    package mutating func next(_ maximum: Int) -> [UInt8]? {
+    package mutating func nextChunk(maximumSize maximum: Int) -> [UInt8]? {
         if ready.count - given < maximum {
             ready.removeFirst(given)
             given = 0
@@ -46,10 +46,10 @@ package struct StateExport: Sendable {
             nextKey += 1
             guard let entry = store.entries[key] else { continue }
             var record = CompactWriter()
-            record.string(key)
+            record.writeString(key)
             entry.contents.encode(into: &record, store.replicas)
             var framed = CompactWriter()
-            framed.unsigned(UInt64(record.bytes.count))
+            framed.writeVarint(UInt64(record.bytes.count))
             ready += framed.bytes
             ready += record.bytes
         }
@@ -60,39 +60,39 @@ package struct StateExport: Sendable {
     }
 }
 
-package struct StateImport: Sendable {
+package struct StateStreamDecoder: Sendable {
     /// The stream's header, which records the changes that each replica has seen. Its arrays are indexed by the stream's own
     /// table of replicas.
-    struct Head: Sendable {
+    struct Header: Sendable {
         /// The replica IDs by index. An unused index holds `ReplicaTable.nobody`.
         var replicas: [ReplicaID]
         var seen: [UInt64]
         var standings: [ReplicaLifecycle]
         /// For each replica that isn't retired, the change counters that it has seen.
         var contexts: [[UInt64]]
-        var time: HybridTime
-        var birth: HybridTime
-        var lastSeal: HybridTime
-        var horizon: HybridTime
+        var time: HybridTimestamp
+        var birth: HybridTimestamp
+        var lastSeal: HybridTimestamp
+        var horizon: HybridTimestamp
         var forgotten: [ReplicaID]
         var removed: [UInt64]
         var keyCount: Int
     }
 
     private var waiting: [UInt8] = []
-    private(set) var head: Head?
+    private(set) var head: Header?
     /// The decoded records, in key order. Their dots (change IDs) refer to the replica table in `head`.
-    private(set) var records: [(key: ByteString, contents: Entry.Contents)] = []
+    private(set) var records: [(key: ByteString, contents: CRDTKeyEntry.Contents)] = []
     package private(set) var byteCount = 0
 
     package init() {}
 
-    package mutating func append(_ bytes: [UInt8]) throws(CompactError) {
+    package mutating func append(_ bytes: [UInt8]) throws(CompactDecodingError) {
         byteCount += bytes.count
         waiting += bytes
         var reader = CompactReader(waiting)
         var consumed = 0
-        while let record = try StateImport.readRecord(&reader) {
+        while let record = try StateStreamDecoder.readRecord(&reader) {
             consumed = reader.offset
             try decodeRecord(record)
         }
@@ -100,10 +100,10 @@ package struct StateImport: Sendable {
     }
 
     /// Reads the next length-prefixed record. Returns nil if the record hasn't fully arrived.
-    private static func readRecord(_ reader: inout CompactReader) throws(CompactError) -> [UInt8]? {
+    private static func readRecord(_ reader: inout CompactReader) throws(CompactDecodingError) -> [UInt8]? {
         guard reader.remaining > 0 else { return nil }
         let length: UInt64
-        do { length = try reader.unsigned() } catch {
+        do { length = try reader.readVarint() } catch {
             if case .truncated = error { return nil }
             throw error
         }
@@ -113,21 +113,21 @@ package struct StateImport: Sendable {
         return length <= UInt64(reader.remaining) ? try reader.readBytes(Int(length)) : nil
     }
 
-    private mutating func decodeRecord(_ record: [UInt8]) throws(CompactError) {
+    private mutating func decodeRecord(_ record: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(record)
         guard let head else {
-            let version = try reader.byte()
-            guard version == StateExport.version else {
+            let version = try reader.readByte()
+            guard version == StateStreamEncoder.version else {
                 throw .unknown(what: "version", value: UInt64(version))
             }
-            self.head = try Head(from: &reader)
+            self.head = try Header(from: &reader)
             return try reader.requireEnd()
         }
-        let key = try reader.string()
+        let key = try reader.readString()
         guard records.last.map({ $0.key < key }) ?? true, records.count < head.keyCount else {
             throw .notCanonical(at: 0)
         }
-        records.append((key, try Entry.Contents(from: &reader, head.replicas)))
+        records.append((key, try CRDTKeyEntry.Contents(from: &reader, head.replicas)))
         try reader.requireEnd()
     }
 

@@ -25,7 +25,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
     }
 
     /// Returns whether `other` is the same replica in a later epoch, that is, after an unclean start.
-    func isSucceeded(by other: ReplicaID) -> Bool { hash == other.hash && epoch < other.epoch }
+    func isEarlierEpoch(of other: ReplicaID) -> Bool { hash == other.hash && epoch < other.epoch }
 
     package var description: String {
         var digits = String(hash, radix: 16)
@@ -34,26 +34,28 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
     }
 
     func encode(into out: inout CompactWriter) {
-        out.fixedUInt64(hash)
-        out.unsigned(UInt64(epoch))
+        out.writeFixedUInt64(hash)
+        out.writeVarint(UInt64(epoch))
     }
 
     /// Encodes the ID with an additional flag bit.
     func encode(into out: inout CompactWriter, isMarked: Bool) {
-        out.fixedUInt64(hash)
-        out.unsigned(UInt64(epoch) << 1 | (isMarked ? 1 : 0))
+        out.writeFixedUInt64(hash)
+        out.writeVarint(UInt64(epoch) << 1 | (isMarked ? 1 : 0))
     }
 
-    static func decodeWithFlag(from reader: inout CompactReader) throws(CompactError) -> (ReplicaID, Bool) {
-        let hash = try reader.fixedUInt64()
-        let rest = try reader.unsigned()
+    static func decodeWithFlag(from reader: inout CompactReader) throws(CompactDecodingError) -> (
+        ReplicaID, Bool
+    ) {
+        let hash = try reader.readFixedUInt64()
+        let rest = try reader.readVarint()
         guard let epoch = UInt32(exactly: rest >> 1) else { throw .tooLarge(what: "epoch", count: rest) }
         return (ReplicaID(hash: hash, epoch: epoch), rest & 1 == 1)
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        let hash = try reader.fixedUInt64()
-        let epoch = try reader.unsigned()
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        let hash = try reader.readFixedUInt64()
+        let epoch = try reader.readVarint()
         guard let epoch = UInt32(exactly: epoch) else { throw .tooLarge(what: "epoch", count: epoch) }
         self.init(hash: hash, epoch: epoch)
     }
@@ -87,11 +89,11 @@ package struct VersionVector: Hashable, Sendable {
 
     package subscript(replica: ReplicaID) -> UInt64 {
         get {
-            let index = position(of: replica)
+            let index = insertionIndex(for: replica)
             return index < entries.count && entries[index].replica == replica ? entries[index].counter : 0
         }
         set {
-            let index = position(of: replica)
+            let index = insertionIndex(for: replica)
             if index < entries.count, entries[index].replica == replica {
                 if newValue == 0 { entries.remove(at: index) } else { entries[index].counter = newValue }
             } else if newValue > 0 {
@@ -112,7 +114,7 @@ package struct VersionVector: Hashable, Sendable {
         }
     }
 
-    private func position(of replica: ReplicaID) -> Int {
+    private func insertionIndex(for replica: ReplicaID) -> Int {
         var low = 0
         var high = entries.count
         while low < high {
@@ -123,15 +125,15 @@ package struct VersionVector: Hashable, Sendable {
     }
 
     func encode(into out: inout CompactWriter) {
-        out.unsigned(UInt64(entries.count))
+        out.writeVarint(UInt64(entries.count))
         for entry in entries {
             entry.replica.encode(into: &out)
-            out.unsigned(entry.counter)
+            out.writeVarint(entry.counter)
         }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        let count = try reader.count(of: "entries of a version vector", least: 10)
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        let count = try reader.readItemCount(of: "entries of a version vector", minimumItemSize: 10)
         guard count <= Limits.storeReplicasMaximum else {
             throw .tooLarge(what: "entries of a version vector", count: UInt64(count))
         }
@@ -139,7 +141,7 @@ package struct VersionVector: Hashable, Sendable {
         for _ in 0..<count {
             let start = reader.offset
             let replica = try ReplicaID(from: &reader)
-            let counter = try reader.unsigned()
+            let counter = try reader.readVarint()
             guard counter > 0, entries.last.map({ $0.replica < replica }) ?? true else {
                 throw .notCanonical(at: start)
             }
@@ -175,7 +177,7 @@ struct StableHash {
     private var state: UInt64 = 0x9E37_79B9_7F4A_7C15
 
     mutating func combine(_ value: UInt64) {
-        state = StableHash.mix(state ^ value) &+ 0x9E37_79B9_7F4A_7C15
+        state = StableHash.mixBits(state ^ value) &+ 0x9E37_79B9_7F4A_7C15
     }
 
     mutating func combine(_ bytes: [UInt8]) { bytes.withUnsafeBytes { combine(buffer: $0) } }
@@ -197,9 +199,9 @@ struct StableHash {
         combine(tail)
     }
 
-    var value: UInt64 { StableHash.mix(state) }
+    var value: UInt64 { StableHash.mixBits(state) }
 
-    private static func mix(_ value: UInt64) -> UInt64 {
+    private static func mixBits(_ value: UInt64) -> UInt64 {
         let product = value.multipliedFullWidth(by: 0xD6E8_FEB8_6659_FD93)
         return product.high ^ product.low ^ (value >> 32)
     }

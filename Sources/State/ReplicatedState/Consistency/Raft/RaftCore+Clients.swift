@@ -1,7 +1,7 @@
 import Primitives
 
 /// The unanswered requests of this replica's clients, ordered by request number.
-struct RaftRequests: Sendable {
+struct PendingRaftRequests: Sendable {
     struct Request: Sendable {
         let number: UInt64
         let payload: [UInt8]
@@ -12,15 +12,15 @@ struct RaftRequests: Sendable {
     var last: UInt64 = 0
     var retryAt: MonotonicTime?
 
-    mutating func markUnsent() {
+    mutating func markAllUnsent() {
         for offset in list.indices { list[offset].isSent = false }
         retryAt = nil
     }
 }
 
 /// The reads of this replica's clients that are waiting for their read index to be known and committed.
-struct RaftReads: Sendable {
-    struct Attempt: Sendable {
+struct PendingRaftReads: Sendable {
+    struct ReadIndexAttempt: Sendable {
         let context: UInt64
         let ids: [UInt64]
         let retryAt: MonotonicTime
@@ -28,22 +28,22 @@ struct RaftReads: Sendable {
     }
 
     var waiting: [UInt64] = []
-    var attempts: [Attempt] = []
+    var attempts: [ReadIndexAttempt] = []
     private var next: UInt64
 
     init(next: UInt64) { self.next = next }
 
     var retryAt: MonotonicTime? { attempts.first { $0.index == nil }?.retryAt }
 
-    mutating func beginAttempt(until retryAt: MonotonicTime, isNew: Bool) -> UInt64 {
+    mutating func beginReadIndexAttempt(retryAt: MonotonicTime, usesNewContext isNew: Bool) -> UInt64 {
         if isNew { next &+= 1 }
-        attempts.append(Attempt(context: next, ids: waiting, retryAt: retryAt))
+        attempts.append(ReadIndexAttempt(context: next, ids: waiting, retryAt: retryAt))
         waiting = []
         return next
     }
 
     /// Requeues the reads of all unanswered attempts, so that they are sent again in a new read-index request.
-    mutating func markUnsent(at now: MonotonicTime) {
+    mutating func requeueUnansweredReads(at now: MonotonicTime) {
         waiting = attempts.filter { $0.index == nil }.flatMap(\.ids) + waiting
         attempts.removeAll { $0.index == nil }
     }
@@ -54,7 +54,7 @@ extension RaftCore {
 
     /// Queues a request for the leader to run, and returns its number. The request is retried after failures. Unless it is
     /// abandoned, the `answered` effect reports its result once.
-    package mutating func submit(_ payload: [UInt8]) -> UInt64 {
+    package mutating func submitRequest(_ payload: [UInt8]) -> UInt64 {
         requests.last += 1
         requests.list.append(.init(number: requests.last, payload: payload))
         return requests.last
@@ -63,7 +63,7 @@ extension RaftCore {
     /// Stops retrying a request. The leader may still run it.
     package mutating func abandonRequest(_ number: UInt64) { requests.list.removeAll { $0.number == number } }
 
-    func requestID(of request: RaftRequests.Request) -> RaftRequestID {
+    func requestID(of request: PendingRaftRequests.Request) -> RaftRequestID {
         let first = requests.list.first?.number ?? request.number
         return RaftRequestID(
             node: id, incarnation: hardState.incarnation, number: request.number, settled: first - 1)
@@ -76,7 +76,7 @@ extension RaftCore {
         emit(.answered(number: number, answer))
     }
 
-    mutating func sendRequests(at now: MonotonicTime) {
+    mutating func sendPendingRequests(at now: MonotonicTime) {
         guard let leader, requests.list.contains(where: { !$0.isSent }) else { return }
         var bytes = 0
         for offset in requests.list.indices where !requests.list[offset].isSent {
@@ -86,7 +86,9 @@ extension RaftCore {
             if leader == id {
                 executeAsLeader(requestID(of: request), request.payload)
             } else {
-                send(.request(requestID(of: request), request.payload), to: leader, after: hardStateRecord)
+                send(
+                    .request(requestID(of: request), request.payload), to: leader,
+                    afterDurableRecord: hardStateRecord)
             }
         }
         // Extend the retry timeout for large requests, because both the request and its log entry take time to send.
@@ -105,14 +107,14 @@ extension RaftCore {
             log.members.allMembers.contains(requestID.node)
         else { return }
         guard leaderState.sessions.status(of: requestID) == .next || mutant == .runsTwice else { return }
-        self.leaderState?.sessions.add(requestID, answer: [])
+        self.leaderState?.sessions.recordRequest(requestID, answer: [])
         emit(.execute(requestID, payload))
     }
 
     /// Appends an entry with a request's changes and its answer.
-    package mutating func propose(_ requestID: RaftRequestID, changes: [UInt8], answer: [UInt8]) {
+    package mutating func proposeEntry(_ requestID: RaftRequestID, changes: [UInt8], answer: [UInt8]) {
         guard leaderState != nil else { return }
-        append(.changes(requestID, changes, answer: answer))
+        appendEntry(.changes(requestID, changes, answer: answer))
         if let peerIndex = leaderState?.peerIndex(of: requestID.node) {
             leaderState?.peers[peerIndex].requested = log.last.index
         }
@@ -121,28 +123,28 @@ extension RaftCore {
     // MARK: Reads of local clients
 
     /// Queues a read. A `readable` effect reports `id` once the committed state includes every write acknowledged before this call.
-    package mutating func read(_ id: UInt64) { reads.waiting.append(id) }
+    package mutating func queueLinearizableRead(_ id: UInt64) { reads.waiting.append(id) }
 
-    mutating func sendReads(at now: MonotonicTime) {
+    mutating func sendPendingReads(at now: MonotonicTime) {
         if let leader, !reads.waiting.isEmpty {
-            let context = reads.beginAttempt(
-                until: now + configuration.electionTimeout, isNew: mutant != .reusesContext)
+            let context = reads.beginReadIndexAttempt(
+                retryAt: now + configuration.electionTimeout, usesNewContext: mutant != .reusesContext)
             if leader == id {
-                handle(readIndex: context, from: id)
+                handleReadIndexRequest(context: context, from: id)
             } else {
                 send(.readIndex(context), to: leader)
             }
         }
-        startReads()
+        assignReadIndexes()
     }
 
-    mutating func handle(read context: UInt64, index: UInt64) {
+    mutating func handleReadIndexReply(context: UInt64, index: UInt64) {
         guard let offset = reads.attempts.firstIndex(where: { $0.context == context }) else { return }
         reads.attempts[offset].index = index
-        releaseReads()
+        releaseCommittedReads()
     }
 
-    mutating func releaseReads() {
+    mutating func releaseCommittedReads() {
         let due = reads.attempts.filter { $0.index.map { $0 <= commitIndex } ?? false }
         guard !due.isEmpty else { return }
         reads.attempts.removeAll { $0.index.map { $0 <= commitIndex } ?? false }
@@ -151,12 +153,12 @@ extension RaftCore {
 
     // MARK: Reads at the leader
 
-    mutating func handle(readIndex context: UInt64, from: RaftNodeID) {
+    mutating func handleReadIndexRequest(context: UInt64, from: RaftNodeID) {
         leaderState?.reads.append(.init(from: from, context: context))
     }
 
     /// Assigns a read index to the new reads. They share one heartbeat round, which starts after they arrived.
-    private mutating func startReads() {
+    private mutating func assignReadIndexes() {
         guard var leaderState, leaderState.reads.contains(where: { $0.index == nil }),
             commitIndex >= leaderState.first || mutant == .readsBeforeStart
         else { return }
@@ -167,7 +169,7 @@ extension RaftCore {
             if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
             // A follower that requests a read has elected no other leader. If that follower and the leader form a quorum, the
             // read needs no heartbeat round to confirm the leadership.
-            if quorumValue(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
+            if highestValueReachedByQuorum(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
             if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true
             leaderState.reads[offset].round = leaderState.round
@@ -175,18 +177,20 @@ extension RaftCore {
         self.leaderState = leaderState
     }
 
-    mutating func confirmReads() {
+    mutating func answerConfirmedReads() {
         guard let leaderState, leaderState.reads.contains(where: { $0.index != nil }) else { return }
-        let agreed = quorumValue { id in id == self.id ? .max : leaderState.peer(id)?.round ?? 0 }
+        let agreed = highestValueReachedByQuorum { id in
+            id == self.id ? .max : leaderState.peer(id)?.round ?? 0
+        }
         let isAlone = mutant == .readsAlone
-        let isSure = { (read: RaftLeaderState.Read) -> Bool in
+        let isSure = { (read: RaftLeaderState.PendingRead) -> Bool in
             read.index != nil && (read.round <= agreed || isAlone)
         }
         self.leaderState?.reads.removeAll(where: isSure)
         for read in leaderState.reads where isSure(read) {
             guard let index = read.index else { continue }
             if read.from == id {
-                handle(read: read.context, index: index)
+                handleReadIndexReply(context: read.context, index: index)
             } else {
                 send(.readIndexReply(read.context, index: index), to: read.from)
             }

@@ -12,9 +12,9 @@ import Primitives
 
 extension RaftCore {
     /// Returns the indices of the peers whose replication is deferred until `leaderState.deferredUntil`.
-    mutating func deferPeers(at now: MonotonicTime) -> [Int] {
+    mutating func selectPeersToDefer(at now: MonotonicTime) -> [Int] {
         guard let duration = configuration.deferral, let leaderState else { return [] }
-        let peerIndices = deferrablePeers(leaderState)
+        let peerIndices = peersNotNeededForQuorum(leaderState)
         guard !peerIndices.isEmpty else {
             self.leaderState?.deferredUntil = nil
             return []
@@ -24,7 +24,7 @@ extension RaftCore {
         return end <= now ? [] : peerIndices
     }
 
-    private func deferrablePeers(_ leaderState: RaftLeaderState) -> [Int] {
+    private func peersNotNeededForQuorum(_ leaderState: RaftLeaderState) -> [Int] {
         let members = log.members
         guard !members.isJoint, members.witness == nil, members.voters.contains(id),
             leaderState.transfer == nil
@@ -45,7 +45,7 @@ extension RaftCore {
     }
 }
 
-extension RaftPeer {
+extension RaftFollowerProgress {
     fileprivate var isStreaming: Bool {
         if case .streaming = mode { true } else { false }
     }

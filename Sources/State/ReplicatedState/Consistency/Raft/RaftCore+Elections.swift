@@ -32,8 +32,8 @@ extension RaftCore {
         }
         guard wasLeader || leader != self.leader else { return }
         self.leader = leader
-        requests.markUnsent()
-        reads.markUnsent(at: now)
+        requests.markAllUnsent()
+        reads.requeueUnansweredReads(at: now)
         emit(.becameFollower(leader))
     }
 
@@ -51,7 +51,7 @@ extension RaftCore {
     }
 
     /// Handles the loss of the link to another replica, whose process may have exited.
-    package mutating func peerDisconnected(_ id: RaftNodeID, at now: MonotonicTime) {
+    package mutating func handlePeerDisconnected(_ id: RaftNodeID, at now: MonotonicTime) {
         if !disconnected.contains(id) { disconnected.append(id) }
         guard leaderState == nil, leader == id else { return }
         heardAt = nil
@@ -60,9 +60,9 @@ extension RaftCore {
     }
 
     /// Handles a new link to another replica. Messages sent on the previous link may have been lost.
-    package mutating func peerConnected(_ id: RaftNodeID, at now: MonotonicTime) {
+    package mutating func handlePeerConnected(_ id: RaftNodeID, at now: MonotonicTime) {
         disconnected.removeAll { $0 == id }
-        if leader == id { retryUnanswered(at: now) }
+        if leader == id { retryUnansweredRequests(at: now) }
         if let peerIndex = leaderState?.peerIndex(of: id) {
             leaderState?.peers[peerIndex].isAwaitingReply = false
             leaderState?.peers[peerIndex].isMatchInDoubt = true
@@ -75,13 +75,13 @@ extension RaftCore {
     }
 
     /// Marks all unanswered requests and reads to be sent to the leader again.
-    package mutating func retryUnanswered(at now: MonotonicTime) {
-        requests.markUnsent()
-        reads.markUnsent(at: now)
+    package mutating func retryUnansweredRequests(at now: MonotonicTime) {
+        requests.markAllUnsent()
+        reads.requeueUnansweredReads(at: now)
     }
 
     /// Joins `group`, unless this replica already belongs to a group.
-    package mutating func join(_ group: UInt64) {
+    package mutating func joinGroup(_ group: UInt64) {
         guard hardState.group == 0 else { return }
         hardState.group = group
         persistHardState()
@@ -102,9 +102,9 @@ extension RaftCore {
             last: log.last, isPreVote: isPreVote, isLeadershipTransfer: isLeadershipTransfer)
         let members = log.members
         for other in members.allMembers where other != id && !members.learners.contains(other) {
-            send(.requestVote(request), to: other, after: isPreVote ? 0 : written)
+            send(.requestVote(request), to: other, afterDurableRecord: isPreVote ? 0 : written)
         }
-        if isPreVote { count(voteOf: id, at: now) } else { countOwnVoteWhenDurable(at: now) }
+        if isPreVote { recordVote(from: id, at: now) } else { countOwnVoteWhenDurable(at: now) }
     }
 
     mutating func handle(_ request: RaftMessage.RequestVote, from: RaftNodeID, at now: MonotonicTime) {
@@ -122,14 +122,14 @@ extension RaftCore {
         }
         send(
             .requestVoteReply(.init(isPreVote: request.isPreVote, isGranted: isGranted)), to: from,
-            after: hardStateRecord)
+            afterDurableRecord: hardStateRecord)
     }
 
-    mutating func count(voteOf voter: RaftNodeID, at now: MonotonicTime) {
+    mutating func recordVote(from voter: RaftNodeID, at now: MonotonicTime) {
         guard var candidacy, !candidacy.votes.contains(voter) else { return }
         candidacy.votes.append(voter)
         self.candidacy = candidacy
-        guard quorumValue(by: { candidacy.votes.contains($0) ? 1 : 0 }) == 1 else { return }
+        guard highestValueReachedByQuorum(by: { candidacy.votes.contains($0) ? 1 : 0 }) == 1 else { return }
         if candidacy.isPreVote {
             startElection(isPreVote: false, isLeadershipTransfer: false, at: now)
         } else {
@@ -138,10 +138,10 @@ extension RaftCore {
     }
 
     /// Returns the highest value that a majority of the voting members has reached.
-    func quorumValue(by value: (RaftNodeID) -> UInt64) -> UInt64 {
+    func highestValueReachedByQuorum(by value: (RaftNodeID) -> UInt64) -> UInt64 {
         var members = log.members
         if mutant == .ignoresOutgoing { members.outgoing = [] }
-        return members.electionQuorumValue(value)
+        return members.valueReachedByElectionQuorum(value)
     }
 
     private mutating func becomeLeader(at now: MonotonicTime) {
@@ -151,13 +151,13 @@ extension RaftCore {
         for entry in uncommittedEntries {
             state.uncommittedBytes += entry.approximateSize
             if case .changes(let requestID, _, _) = entry.content {
-                state.sessions.add(requestID, answer: [])
+                state.sessions.recordRequest(requestID, answer: [])
             }
         }
         leaderState = state
-        requests.markUnsent()
-        reads.markUnsent(at: now)
-        append(.noOp)
+        requests.markAllUnsent()
+        reads.requeueUnansweredReads(at: now)
+        appendEntry(.noOp)
         syncPeersWithMembership(at: now)
         emit(.becameLeader(term: hardState.currentTerm))
     }
@@ -165,9 +165,9 @@ extension RaftCore {
     // MARK: Stepping down as leader
 
     /// Returns whether a majority has responded within two election timeouts. If not, the others may have elected another leader.
-    mutating func checkQuorum(at now: MonotonicTime) -> Bool {
+    mutating func hasHeardFromQuorum(at now: MonotonicTime) -> Bool {
         guard let leaderState, mutant != .leadsForever else { return true }
-        let heard = quorumValue { id in
+        let heard = highestValueReachedByQuorum { id in
             id == self.id ? now.nanoseconds : leaderState.peer(id)?.heardAt.nanoseconds ?? 0
         }
         return now < MonotonicTime(nanoseconds: heard) + configuration.electionTimeout * 2

@@ -11,7 +11,7 @@ extension RaftCore {
     /// only the learners can change.
     ///
     /// - Returns: false if the change is invalid, or can't begin now.
-    package mutating func change(
+    package mutating func changeMembership(
         voters: [RaftNodeID], learners: [RaftNodeID], at now: MonotonicTime
     ) -> Bool {
         let members = log.members
@@ -22,7 +22,7 @@ extension RaftCore {
             voters: voters, learners: learners.filter { !voters.contains($0) }, witness: members.witness)
         guard next != members else { return true }
         if next.voters != members.voters, mutant != .changesAtOnce { next.outgoing = members.voters }
-        append(.members(next))
+        appendEntry(.members(next))
         syncPeersWithMembership(at: now)
         return true
     }
@@ -31,7 +31,7 @@ extension RaftCore {
     /// commit requires both voters before and after the change.
     ///
     /// - Returns: false if the change is invalid, or can't begin now.
-    package mutating func change(witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
+    package mutating func changeWitness(to witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
         var members = log.members
         guard canChangeMembership, members.voters.count == 2, (members.witness == nil) != (witness == nil)
         else {
@@ -39,13 +39,13 @@ extension RaftCore {
         }
         members.witness = witness
         members.learners.removeAll { $0 == witness }
-        append(.members(members))
+        appendEntry(.members(members))
         syncPeersWithMembership(at: now)
         return true
     }
 
     /// Delays a learner's promotion to voter until `time`, because it may leave soon.
-    package mutating func delayPromotion(_ id: RaftNodeID, until time: MonotonicTime) {
+    package mutating func delayLearnerPromotion(_ id: RaftNodeID, until time: MonotonicTime) {
         learnersUntil[id] = time
     }
 
@@ -57,14 +57,14 @@ extension RaftCore {
         var members = log.members
         if members.isJoint {
             members.outgoing = []
-            append(.members(members))
+            appendEntry(.members(members))
         }
     }
 
     /// Adjusts the membership on the leader: promotes learners that have caught up, replaces unresponsive voters, and removes an
     /// unresponsive witness. In a pair with a witness, demotes an unresponsive voter to learner. A leader that is no longer a
     /// voter steps down.
-    mutating func reviewMembership(at now: MonotonicTime) {
+    mutating func adjustMembership(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members
         if !members.isVoter(id), log.membersIndex <= commitIndex {
@@ -83,11 +83,11 @@ extension RaftCore {
         {
             members.voters = [id]
             members.learners = (members.learners + [silent]).sorted()
-            append(.members(members))
+            appendEntry(.members(members))
             return syncPeersWithMembership(at: now)
         }
         guard canChangeMembership else { return }
-        if let witness, witness.heardAt + configuration.replacement <= now, change(witness: nil, at: now) {
+        if let witness, witness.heardAt + configuration.replacement <= now, changeWitness(to: nil, at: now) {
             return
         }
         // Keep a removed member as a peer while it is reachable, until it has received the entry that removes it.
@@ -113,7 +113,7 @@ extension RaftCore {
         if members.witness == nil, mutant != .changesAtOnce { members.outgoing = log.members.voters }
         members.voters = (members.voters + coming).sorted()
         members.learners.removeAll { coming.contains($0) }
-        append(.members(members))
+        appendEntry(.members(members))
         syncPeersWithMembership(at: now)
     }
 
@@ -122,7 +122,7 @@ extension RaftCore {
         let others = log.members.allMembers.filter { $0 != id }
         let last = log.last.index
         self.leaderState?.peers = others.map { other in
-            leaderState.peer(other) ?? RaftPeer(id: other, nextIndex: last, heardAt: now)
+            leaderState.peer(other) ?? RaftFollowerProgress(id: other, nextIndex: last, heardAt: now)
         }
     }
 }

@@ -5,29 +5,30 @@ import Primitives
 extension RaftCore {
     /// Handles AppendEntries. An entry is written only if it conflicts with the log or extends it, because a delayed message must
     /// not truncate entries that have since been acknowledged.
-    mutating func handle(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
-        guard installing == nil else { return acknowledge(0, append.round, to: from) }
-        if configuration.isWitness { return recordAsWitness(append, from: from) }
+    mutating func handleAppendEntries(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
+        guard installing == nil else { return acknowledgeEntries(through: 0, round: append.round, to: from) }
+        if configuration.isWitness { return handleAppendEntriesAsWitness(append, from: from) }
         var index = append.previous.index
         var entries = append.entries[...]
-        if index < log.base.index, mutant == .truncatesCompacted { truncate(from: log.base.index + 1) }
+        if index < log.base.index, mutant == .truncatesCompacted { truncateLog(from: log.base.index + 1) }
         if index < log.base.index {
             // Skip the entries that the snapshot includes: they are committed, so they match.
             let known = log.base.index - index
             guard UInt64(entries.count) > known else {
-                return acknowledge(index + UInt64(entries.count), append.round, to: from)
+                return acknowledgeEntries(
+                    through: index + UInt64(entries.count), round: append.round, to: from)
             }
             entries = entries.dropFirst(Int(known))
             index = log.base.index
         } else if log.term(at: index) != append.previous.term,
             mutant != .skipsPrevious || index > log.last.index
         {
-            let matchHint = log.matchHint(append.previous)
+            let matchHint = log.lastPossibleMatch(with: append.previous)
             let outcome = RaftMessage.AppendEntriesReply.Outcome.differs(
                 previous: index, matchHint: matchHint)
             return send(
                 .appendEntriesReply(.init(round: append.round, outcome: outcome)), to: from,
-                after: hardStateRecord)
+                afterDurableRecord: hardStateRecord)
         }
         for entry in entries {
             index += 1
@@ -36,23 +37,27 @@ extension RaftCore {
                 guard index > commitIndex else {
                     return emit(.fault("entry \(index) conflicts with a committed entry"))
                 }
-                truncate(from: index)
+                truncateLog(from: index)
             }
             log.append(entry)
             persist(.entry(index: index, entry))
         }
-        if mutant == .truncatesAlways, index >= commitIndex { truncate(from: index + 1) }
+        if mutant == .truncatesAlways, index >= commitIndex { truncateLog(from: index + 1) }
         advanceCommitIndex(to: min(append.leaderCommit, mutant == .commitsUnmatched ? log.last.index : index))
-        acknowledge(mutant == .matchesAll ? log.last.index : index, append.round, to: from)
+        acknowledgeEntries(
+            through: mutant == .matchesAll ? log.last.index : index, round: append.round, to: from)
     }
 
-    mutating func acknowledge(_ index: UInt64, _ round: UInt64, to leader: RaftNodeID) {
+    mutating func acknowledgeEntries(through index: UInt64, round: UInt64, to leader: RaftNodeID) {
         let record = index <= durableIndex ? hardStateRecord : written
-        send(.appendEntriesReply(.init(round: round, outcome: .matches(index))), to: leader, after: record)
+        send(
+            .appendEntriesReply(.init(round: round, outcome: .matches(index))), to: leader,
+            afterDurableRecord: record)
     }
 
     /// Handles AppendEntries on a witness, which stores only the latest log position and never moves it backwards.
-    private mutating func recordAsWitness(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
+    private mutating func handleAppendEntriesAsWitness(_ append: RaftMessage.AppendEntries, from: RaftNodeID)
+    {
         if append.previous > log.base, mutant != .forgetsMark {
             resetLog(after: append.previous, log.members)
             persist(.begin(append.previous, log.members))
@@ -61,7 +66,7 @@ extension RaftCore {
         send(
             .appendEntriesReply(.init(round: append.round, outcome: .matches(append.previous.index))),
             to: from,
-            after: record)
+            afterDurableRecord: record)
     }
 
     /// Commits all entries up to `index`, and emits their effects.
@@ -72,7 +77,7 @@ extension RaftCore {
             leaderState?.uncommittedBytes -= entry.approximateSize
             var isRepeated = false
             if case .changes(let requestID, _, let answer) = entry.content {
-                isRepeated = !sessions.add(requestID, answer: answer) && mutant != .runsTwice
+                isRepeated = !sessions.recordRequest(requestID, answer: answer) && mutant != .runsTwice
                 emit(.committed(index: commitIndex, entry, isRepeated: isRepeated))
                 if requestID.node == id, requestID.incarnation == hardState.incarnation {
                     completeRequest(requestID.number, answer)
@@ -82,13 +87,13 @@ extension RaftCore {
                 }
             } else {
                 if case .members(let members) = entry.content, !members.isJoint {
-                    sessions.retainSessions(members.allMembers)
+                    sessions.removeSessions(except: members.allMembers)
                 }
                 emit(.committed(index: commitIndex, entry, isRepeated: false))
             }
         }
         guard commitIndex > before else { return }
-        releaseReads()
+        releaseCommittedReads()
         leaveJointConsensus()
     }
 }
@@ -97,14 +102,16 @@ extension RaftCore {
 
 extension RaftCore {
     /// Appends an entry to the leader's log. `flush` sends it to the followers.
-    mutating func append(_ content: RaftEntry.Content) {
+    mutating func appendEntry(_ content: RaftEntry.Content) {
         let entry = RaftEntry(term: hardState.currentTerm, content)
         log.append(entry)
         leaderState?.uncommittedBytes += entry.approximateSize
         persist(.entry(index: log.last.index, entry))
     }
 
-    mutating func handle(_ reply: RaftMessage.AppendEntriesReply, from: RaftNodeID, at now: MonotonicTime) {
+    mutating func handleAppendEntriesReply(
+        _ reply: RaftMessage.AppendEntriesReply, from: RaftNodeID, at now: MonotonicTime
+    ) {
         guard var peer = leaderState?.peer(from), let peerIndex = leaderState?.peerIndex(of: from) else {
             return
         }
@@ -128,12 +135,12 @@ extension RaftCore {
             peer.isMatchInDoubt = false
             peer.matchIndex = 0
             peer.sentCommitIndex = 0
-            peer.startProbing(from: min(previous, log.matchHint(matchHint).index + 1))
+            peer.startProbing(from: min(previous, log.lastPossibleMatch(with: matchHint).index + 1))
         case .differs(let previous, let matchHint):
             guard previous > peer.matchIndex else { break }
             if case .sendingSnapshot = peer.mode { break }
             if case .probing = peer.mode, previous + 1 != peer.nextIndex { break }
-            peer.startProbing(from: min(previous, log.matchHint(matchHint).index + 1))
+            peer.startProbing(from: min(previous, log.lastPossibleMatch(with: matchHint).index + 1))
         }
         leaderState?.peers[peerIndex] = peer
         updateCommitIndex(at: now)
@@ -153,30 +160,32 @@ extension RaftCore {
         }
         let agreed =
             mutant == .countsWitness
-            ? members.electionQuorumValue(reached) : members.commitQuorumValue(reached)
+            ? members.valueReachedByElectionQuorum(reached) : members.valueReachedByCommitQuorum(reached)
         // Advance the commit index only to an entry of the current term. An entry of an earlier term may be replaced even if a
         // majority has it.
         if agreed > commitIndex, log.term(at: agreed) == hardState.currentTerm || mutant == .commitsOldTerm {
             advanceCommitIndex(to: agreed)
         }
-        confirmReads()
+        answerConfirmedReads()
         continueLeadershipTransfer(at: now)
     }
 
     mutating func sendHeartbeats(at now: MonotonicTime) {
-        guard checkQuorum(at: now) else { return becomeFollower(nil, term: hardState.currentTerm, at: now) }
+        guard hasHeardFromQuorum(at: now) else {
+            return becomeFollower(nil, term: hardState.currentTerm, at: now)
+        }
         leaderState?.heartbeatAt = now + configuration.heartbeatInterval
-        reviewMembership(at: now)
+        adjustMembership(at: now)
         for peerIndex in leaderState?.peers.indices ?? 0..<0 {
             guard var peer = leaderState?.peers[peerIndex] else { break }
-            if mutant != .neverRepeats, !congested.contains(peer.id) { peer.heartbeatElapsed() }
+            if mutant != .neverRepeats, !congested.contains(peer.id) { peer.handleHeartbeatInterval() }
             leaderState?.peers[peerIndex] = peer
             sendHeartbeat(to: peerIndex)
         }
     }
 
-    mutating func replicate(at now: MonotonicTime) {
-        let deferred = deferPeers(at: now)
+    mutating func replicateToFollowers(at now: MonotonicTime) {
+        let deferred = selectPeersToDefer(at: now)
         for peerIndex in leaderState?.peers.indices ?? 0..<0 {
             if !deferred.contains(peerIndex) { streamEntries(to: peerIndex) }
             guard let leaderState else { return }
@@ -184,7 +193,7 @@ extension RaftCore {
             if peer.sentRound < leaderState.round {
                 sendHeartbeat(to: peerIndex)
             } else if peer.sentCommitIndex < peer.awaited {
-                sendCommitIndex(peerIndex)
+                sendCommitIndex(to: peerIndex)
             }
         }
         // Delay the commit notice to the remaining followers, because the next entries carry the commit index too.
@@ -200,10 +209,10 @@ extension RaftCore {
     }
 
     mutating func sendCommitIndexToAll() {
-        for peerIndex in leaderState?.peers.indices ?? 0..<0 { sendCommitIndex(peerIndex) }
+        for peerIndex in leaderState?.peers.indices ?? 0..<0 { sendCommitIndex(to: peerIndex) }
     }
 
-    private mutating func sendCommitIndex(_ peerIndex: Int) {
+    private mutating func sendCommitIndex(to peerIndex: Int) {
         guard let peer = leaderState?.peers[peerIndex] else { return }
         let index = min(commitIndex, peer.matchIndex)
         guard peer.sentCommitIndex < index else { return }
@@ -215,14 +224,14 @@ extension RaftCore {
     private mutating func sendHeartbeat(to peerIndex: Int) {
         guard var leaderState else { return }
         var peer = leaderState.peers[peerIndex]
-        var previous = RaftPosition()
+        var previous = RaftLogPosition()
         if peer.id == log.members.witness {
             // Send the witness only a position that is durable on the leader, so that the entries up to that position survive a crash.
             if log.members.isWitnessCounted, let term = log.term(at: durableIndex) {
-                previous = RaftPosition(index: durableIndex, term: term)
+                previous = RaftLogPosition(index: durableIndex, term: term)
             }
         } else if let term = log.term(at: peer.matchIndex) {
-            previous = RaftPosition(index: peer.matchIndex, term: term)
+            previous = RaftLogPosition(index: peer.matchIndex, term: term)
         }
         peer.sentRound = leaderState.round
         // If the log is compacted past `matchIndex`, the entries sent later carry the commit index.
@@ -258,11 +267,11 @@ extension RaftCore {
                 leaderState?.peers[peerIndex].isAwaitingReply = false
                 continue
             }
-            sendEntries(to: peerIndex, after: RaftPosition(index: peer.nextIndex - 1, term: term))
+            sendEntries(to: peerIndex, after: RaftLogPosition(index: peer.nextIndex - 1, term: term))
         }
     }
 
-    private mutating func sendEntries(to peerIndex: Int, after previous: RaftPosition) {
+    private mutating func sendEntries(to peerIndex: Int, after previous: RaftLogPosition) {
         guard let leaderState else { return }
         var peer = leaderState.peers[peerIndex]
         let entries = log.entries(from: previous.index + 1, bytes: configuration.batchBytes)
@@ -284,7 +293,7 @@ extension RaftCore {
     }
 }
 
-extension RaftPeer {
+extension RaftFollowerProgress {
     var isSendingSnapshot: Bool {
         if case .sendingSnapshot = mode { true } else { false }
     }

@@ -17,10 +17,10 @@ extension RaftCore {
     /// - Parameter state: the serialized application state, with exactly the committed entries applied.
     package mutating func provideSnapshot(state: [UInt8]) {
         guard leaderState != nil, let term = log.term(at: commitIndex) else { return }
-        let last = RaftPosition(index: commitIndex, term: term)
+        let last = RaftLogPosition(index: commitIndex, term: term)
         let snapshot = RaftSnapshot(
             lastIncluded: last, members: log.members(at: commitIndex),
-            sessions: mutant == .dropsSessions ? RaftSessions() : sessions, state: state)
+            sessions: mutant == .dropsSessions ? RaftClientSessions() : sessions, state: state)
         let bytes = snapshot.encoded()
         let id = RaftSnapshotID(
             lastIncluded: last, bytes: UInt64(bytes.count), checksum: CRC32C.checksum(bytes))
@@ -46,7 +46,7 @@ extension RaftCore {
         send(.installSnapshot(chunk), to: leaderState.peers[peerIndex].id)
     }
 
-    mutating func handle(
+    mutating func handleInstallSnapshotReply(
         _ snapshot: RaftSnapshotID, offset: UInt64, from: RaftNodeID, at now: MonotonicTime
     ) {
         guard let peerIndex = leaderState?.peerIndex(of: from) else { return }
@@ -69,9 +69,9 @@ extension RaftCore {
 
     /// Compacts the log up to `index`. A snapshot that covers these entries must already be saved. If `keepsEntries` is true,
     /// some recent entries stay in memory for lagging followers.
-    package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
+    package mutating func compactLog(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commitIndex)
-        let largest = log.startIndex(ofLast: configuration.bytesKept, through: index)
+        let largest = log.indexBeforeSuffix(fittingBytes: configuration.bytesKept, through: index)
         if keepsEntries { index = max(index - min(index, configuration.entriesKept), largest) }
         if let snapshot = leaderState?.snapshot { index = min(index, snapshot.id.lastIncluded.index) }
         log.compact(through: index)
@@ -80,13 +80,13 @@ extension RaftCore {
     /// Returns the state that replaces all records written to disk so far, including uncommitted entries.
     ///
     /// - Parameter state: the serialized application state, with exactly the committed entries applied.
-    package func persistentState(state: [UInt8]) -> PersistentState {
-        var persistentState = PersistentState()
+    package func persistentState(applicationState state: [UInt8]) -> RaftPersistentState {
+        var persistentState = RaftPersistentState()
         persistentState.hardState = hardState
         // A witness commits nothing, so its position is the log's base rather than the commit index.
         let index = max(commitIndex, log.base.index)
         persistentState.snapshot = RaftSnapshot(
-            lastIncluded: RaftPosition(index: index, term: log.term(at: index) ?? 0),
+            lastIncluded: RaftLogPosition(index: index, term: log.term(at: index) ?? 0),
             members: log.members(at: index),
             sessions: sessions, state: state)
         if mutant != .savesCommitted { persistentState.entries = uncommittedEntries }
@@ -95,13 +95,13 @@ extension RaftCore {
 
     // MARK: Receiving snapshots
 
-    mutating func handle(_ chunk: RaftMessage.InstallSnapshot, from: RaftNodeID) {
+    mutating func handleInstallSnapshot(_ chunk: RaftMessage.InstallSnapshot, from: RaftNodeID) {
         guard installing == nil, !configuration.isWitness else { return }
         let last = chunk.snapshot.lastIncluded
         if last.index <= commitIndex || log.term(at: last.index) == last.term, mutant != .installsOlder {
             incomingSnapshot = nil
             advanceCommitIndex(to: last.index)
-            return acknowledge(last.index, chunk.round, to: from)
+            return acknowledgeEntries(through: last.index, round: chunk.round, to: from)
         }
         if incomingSnapshot?.snapshot != chunk.snapshot { incomingSnapshot = (chunk.snapshot, []) }
         if let count = incomingSnapshot?.bytes.count, UInt64(count) == chunk.offset {
@@ -109,7 +109,9 @@ extension RaftCore {
         }
         let offset = UInt64(incomingSnapshot?.bytes.count ?? 0)
         if offset == chunk.snapshot.bytes { verifyReceivedSnapshot() }
-        send(.installSnapshotReply(chunk.snapshot, offset: offset), to: from, after: hardStateRecord)
+        send(
+            .installSnapshotReply(chunk.snapshot, offset: offset), to: from,
+            afterDurableRecord: hardStateRecord)
     }
 
     private mutating func verifyReceivedSnapshot() {
@@ -139,7 +141,7 @@ extension RaftCore {
                 completeRequest(request.number, answer)
             }
         }
-        releaseReads()
-        if let leader { acknowledge(commitIndex, 0, to: leader) }
+        releaseCommittedReads()
+        if let leader { acknowledgeEntries(through: commitIndex, round: 0, to: leader) }
     }
 }

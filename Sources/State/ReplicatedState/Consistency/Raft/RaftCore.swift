@@ -4,7 +4,7 @@
 // Theory of operation
 //
 //   The state machine performs no I/O. Its inputs are messages, disk completions, requests and the time; its outputs are effects.
-//   The owner passes in all inputs of one event loop turn, calls `flush`, and performs the effects from `takeEffects` in order.
+//   The owner passes in all inputs of one event loop turn, calls `flushOutgoingMessages`, and performs the effects from `takeEffects` in order.
 //
 //   **Disk writes** complete asynchronously. Each record has the log's sequence number. A message that needs a durable record (a
 //   vote, an acknowledgement, a candidacy) is `held` under that number. So this replica sends the same messages as with an
@@ -30,13 +30,13 @@ import Primitives
 
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
-    @PlantedDefect package var mutant: RaftMutant
+    @PlantedDefect package var mutant: RaftTestDefect
 
-    package internal(set) var hardState: HardState
+    package internal(set) var hardState: RaftHardState
     var log: RaftLog
     /// The index of the last entry known to be committed. A `committed` effect or a snapshot has covered every entry up to it.
     package internal(set) var commitIndex: UInt64
-    var sessions: RaftSessions
+    var sessions: RaftClientSessions
     package internal(set) var leader: RaftNodeID?
     /// When the last message from the leader arrived.
     var heardAt: MonotonicTime?
@@ -45,8 +45,8 @@ package struct RaftCore: Sendable {
     var leaderState: RaftLeaderState?
     var incomingSnapshot: (snapshot: RaftSnapshotID, bytes: [UInt8])?
     var installing: RaftSnapshot?
-    var requests: RaftRequests
-    var reads: RaftReads
+    var requests: PendingRaftRequests
+    var reads: PendingRaftReads
     /// For each delayed learner, the earliest time at which it may become a voter.
     var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
     /// Replicas whose link is down.
@@ -64,11 +64,11 @@ package struct RaftCore: Sendable {
     /// The index of the last entry on disk. `storing` lists the records of the entries that aren't durable yet.
     private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
-    private var held: [AwaitingDurability] = []
+    private var held: [ActionAwaitingSync] = []
     private var effects: [RaftEffect] = []
     private var randomState: UInt64
 
-    private enum AwaitingDurability {
+    private enum ActionAwaitingSync {
         case message(after: UInt64, to: RaftNodeID, RaftMessage)
         case ownVote(after: UInt64, term: UInt64)
 
@@ -86,7 +86,7 @@ package struct RaftCore: Sendable {
     ///   - group: the ID of the new group.
     ///   - randomState: a random seed, which must differ between replicas.
     package init(
-        _ configuration: RaftConfiguration, persistentState: PersistentState, records: UInt64,
+        _ configuration: RaftConfiguration, persistentState: RaftPersistentState, records: UInt64,
         forming members: RaftMembership? = nil, group: UInt64 = 0, at now: MonotonicTime, randomState: UInt64
     ) {
         self.configuration = configuration
@@ -102,12 +102,12 @@ package struct RaftCore: Sendable {
         durableIndex = log.last.index
         self.randomState = randomState
         electionDeadline = now
-        requests = RaftRequests()
-        reads = RaftReads(next: randomState)
+        requests = PendingRaftRequests()
+        reads = PendingRaftReads(next: randomState)
         if let members, log.last.index == 0, log.members.allMembers.isEmpty {
-            log = RaftLog(base: RaftPosition(), members: members)
+            log = RaftLog(base: RaftLogPosition(), members: members)
             hardState.group = group
-            persist(.begin(RaftPosition(), members))
+            persist(.begin(RaftLogPosition(), members))
         }
         hardState.incarnation = max(hardState.incarnation + 1, configuration.leastIncarnation)
         persistHardState()
@@ -122,7 +122,7 @@ package struct RaftCore: Sendable {
     package var isLeader: Bool { leaderState != nil }
     /// Whether this leader is transferring the leadership to another replica.
     package var isTransferringLeadership: Bool { leaderState?.transfer != nil }
-    package var lastPosition: RaftPosition { log.last }
+    package var lastPosition: RaftLogPosition { log.last }
     package var members: RaftMembership { log.members }
     /// Returns all entries after `index` that are still in the log.
     package func entries(after index: UInt64) -> [RaftEntry] {
@@ -142,7 +142,7 @@ package struct RaftCore: Sendable {
 
     // MARK: Persistence
 
-    mutating func persist(_ record: RaftRecord) {
+    mutating func persist(_ record: RaftDiskRecord) {
         written += 1
         if case .entry(let index, _) = record { storing.append((written, index)) }
         emit(.persist(record))
@@ -155,7 +155,7 @@ package struct RaftCore: Sendable {
     }
 
     /// Removes the entry at `index` and all later entries.
-    mutating func truncate(from index: UInt64) {
+    mutating func truncateLog(from index: UInt64) {
         log.truncate(from: index)
         emit(.truncated(from: index))
         storing.removeAll { $0.index >= index }
@@ -163,13 +163,13 @@ package struct RaftCore: Sendable {
     }
 
     /// Empties the log. The state up to `position` must already be on disk.
-    mutating func resetLog(after position: RaftPosition, _ members: RaftMembership) {
+    mutating func resetLog(after position: RaftLogPosition, _ members: RaftMembership) {
         log = RaftLog(base: position, members: members)
         storing = []
         durableIndex = position.index
     }
 
-    package mutating func handlePersisted(through record: UInt64, at now: MonotonicTime) {
+    package mutating func handlePersisted(throughRecord record: UInt64, at now: MonotonicTime) {
         durable = max(durable, record)
         let kept = storing.firstIndex { $0.record > record } ?? storing.count
         if kept > 0 {
@@ -181,7 +181,7 @@ package struct RaftCore: Sendable {
         for held in due {
             switch held {
             case .message(_, let to, let message): emit(.send(to: to, message))
-            case .ownVote(_, let term): if term == hardState.currentTerm { count(voteOf: id, at: now) }
+            case .ownVote(_, let term): if term == hardState.currentTerm { recordVote(from: id, at: now) }
             }
         }
         updateCommitIndex(at: now)
@@ -190,7 +190,7 @@ package struct RaftCore: Sendable {
     // MARK: Messages
 
     /// Sends a message, or holds it back until the disk record numbered `record` is durable.
-    mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, after record: UInt64 = 0) {
+    mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, afterDurableRecord record: UInt64 = 0) {
         let message = RaftMessage(term: hardState.currentTerm, body)
         if record <= durable || mutant == .speaksBeforeDisk {
             emit(.send(to: to, message))
@@ -200,7 +200,7 @@ package struct RaftCore: Sendable {
     }
 
     mutating func countOwnVoteWhenDurable(at now: MonotonicTime) {
-        guard written > durable else { return count(voteOf: id, at: now) }
+        guard written > durable else { return recordVote(from: id, at: now) }
         held.append(.ownVote(after: written, term: hardState.currentTerm))
     }
 
@@ -218,11 +218,11 @@ package struct RaftCore: Sendable {
         }
         let isCurrent = message.term == hardState.currentTerm
         switch message.body {
-        case .readIndex(let context): handle(readIndex: context, from: from)
-        case .readIndexReply(let context, let index): handle(read: context, index: index)
+        case .readIndex(let context): handleReadIndexRequest(context: context, from: from)
+        case .readIndexReply(let context, let index): handleReadIndexReply(context: context, index: index)
         case .request(let requestID, let payload): executeAsLeader(requestID, payload)
         case .requestVote, .appendEntries, .committed, .installSnapshot, .timeoutNow:
-            guard isCurrent else { return send(.term, to: from, after: hardStateRecord) }
+            guard isCurrent else { return send(.term, to: from, afterDurableRecord: hardStateRecord) }
             handleInCurrentTerm(message.body, from: from, at: now)
         case .term, .requestVoteReply, .appendEntriesReply, .installSnapshotReply:
             if isCurrent { handleInCurrentTerm(message.body, from: from, at: now) }
@@ -235,14 +235,16 @@ package struct RaftCore: Sendable {
         switch body {
         case .requestVote(let request): handle(request, from: from, at: now)
         case .requestVoteReply(let vote):
-            if vote.isGranted, vote.isPreVote == candidacy?.isPreVote { count(voteOf: from, at: now) }
-        case .appendEntries(let append): if acceptLeader(from, at: now) { handle(append, from: from) }
-        case .appendEntriesReply(let reply): handle(reply, from: from, at: now)
+            if vote.isGranted, vote.isPreVote == candidacy?.isPreVote { recordVote(from: from, at: now) }
+        case .appendEntries(let append):
+            if acceptLeader(from, at: now) { handleAppendEntries(append, from: from) }
+        case .appendEntriesReply(let reply): handleAppendEntriesReply(reply, from: from, at: now)
         case .committed(let index):
             if acceptLeader(from, at: now), installing == nil { advanceCommitIndex(to: index) }
-        case .installSnapshot(let chunk): if acceptLeader(from, at: now) { handle(chunk, from: from) }
+        case .installSnapshot(let chunk):
+            if acceptLeader(from, at: now) { handleInstallSnapshot(chunk, from: from) }
         case .installSnapshotReply(let snapshot, let offset):
-            handle(snapshot, offset: offset, from: from, at: now)
+            handleInstallSnapshotReply(snapshot, offset: offset, from: from, at: now)
         case .timeoutNow:
             if canStartElection { startElection(isPreVote: false, isLeadershipTransfer: true, at: now) }
         case .term, .readIndex, .readIndexReply, .request: break
@@ -271,10 +273,10 @@ package struct RaftCore: Sendable {
             if let leader, congested.contains(leader) {
                 requests.retryAt = now + configuration.electionTimeout
             } else {
-                requests.markUnsent()
+                requests.markAllUnsent()
             }
         }
-        if let retryAt = reads.retryAt, retryAt <= now { reads.markUnsent(at: now) }
+        if let retryAt = reads.retryAt, retryAt <= now { reads.requeueUnansweredReads(at: now) }
     }
 
     /// Starts a randomized election timeout.
@@ -287,10 +289,10 @@ package struct RaftCore: Sendable {
     }
 
     /// Sends the messages caused by the inputs since the last flush.
-    package mutating func flush(at now: MonotonicTime) {
-        sendRequests(at: now)
-        sendReads(at: now)
-        replicate(at: now)
+    package mutating func flushOutgoingMessages(at now: MonotonicTime) {
+        sendPendingRequests(at: now)
+        sendPendingReads(at: now)
+        replicateToFollowers(at: now)
         if leaderState != nil { updateCommitIndex(at: now) }
     }
 }

@@ -1,7 +1,7 @@
 /// An action that `RaftCore` asks its owner to perform.
 package enum RaftEffect: Hashable, Sendable {
     /// Append the record to the durable log, and call `handlePersisted` once it is on disk.
-    case persist(RaftRecord)
+    case persist(RaftDiskRecord)
     case send(to: RaftNodeID, RaftMessage)
     /// Apply the entry to the committed state, unless `isRepeated` says that its request has already run. Indices are consecutive.
     case committed(index: UInt64, RaftEntry, isRepeated: Bool)
@@ -26,7 +26,7 @@ package enum RaftEffect: Hashable, Sendable {
 }
 
 /// Deliberate defects that the tests must detect.
-package enum RaftMutant: CaseIterable, DefectKind {
+package enum RaftTestDefect: CaseIterable, DefectKind {
     case none
     /// Defect: a leader commits entries of earlier terms by counting replicas.
     case commitsOldTerm

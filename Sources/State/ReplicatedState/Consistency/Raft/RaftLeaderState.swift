@@ -1,7 +1,7 @@
 import Primitives
 
 /// A follower's replication progress, as the leader tracks it.
-struct RaftPeer: Sendable {
+struct RaftFollowerProgress: Sendable {
     enum Mode: Sendable {
         /// The last matching entry isn't known, so one message is sent at a time.
         case probing
@@ -56,7 +56,7 @@ struct RaftPeer: Sendable {
     }
 
     /// Handles the end of a heartbeat interval. Messages in flight are resent once they are presumed lost; larger ones get more time.
-    mutating func heartbeatElapsed() {
+    mutating func handleHeartbeatInterval() {
         isAwaitingReply = isAwaitingReply && probeBytes > Limits.raftBytesPerHeartbeat
         probeBytes -= min(probeBytes, Limits.raftBytesPerHeartbeat)
         if !inFlight.isEmpty { idleHeartbeats += 1 }
@@ -67,7 +67,7 @@ struct RaftPeer: Sendable {
 }
 
 struct RaftLeaderState: Sendable {
-    struct Read: Sendable {
+    struct PendingRead: Sendable {
         var from: RaftNodeID
         var context: UInt64
         /// The read index; nil until the leader has chosen it.
@@ -79,27 +79,27 @@ struct RaftLeaderState: Sendable {
     /// The index of this leader's first entry. Once that entry is committed, the leader's commit index is up to date.
     let first: UInt64
     /// The client sessions as they will be once the whole log is committed, without the answers.
-    var sessions: RaftSessions
+    var sessions: RaftClientSessions
     var heartbeatAt: MonotonicTime
     /// When to notify the followers of the latest commit index, unless new entries carry it sooner.
     var commitNoticeAt: MonotonicTime?
     /// The time until which the newest entries are withheld from followers that the quorum doesn't need.
     var deferredUntil: MonotonicTime?
     /// The other members' replication progress, sorted by ID.
-    var peers: [RaftPeer] = []
+    var peers: [RaftFollowerProgress] = []
     var round: UInt64 = 0
-    var reads: [Read] = []
+    var reads: [PendingRead] = []
     var uncommittedBytes = 0
     var snapshot: (id: RaftSnapshotID, bytes: [UInt8])?
     var isSnapshotRequested = false
     var transfer: (id: RaftNodeID, until: MonotonicTime, isTimeoutNowSent: Bool)?
 
-    init(first: UInt64, sessions: RaftSessions, heartbeatAt: MonotonicTime) {
+    init(first: UInt64, sessions: RaftClientSessions, heartbeatAt: MonotonicTime) {
         self.first = first
         self.sessions = sessions
         self.heartbeatAt = heartbeatAt
     }
 
-    func peer(_ id: RaftNodeID) -> RaftPeer? { peers.first { $0.id == id } }
+    func peer(_ id: RaftNodeID) -> RaftFollowerProgress? { peers.first { $0.id == id } }
     func peerIndex(of id: RaftNodeID) -> Int? { peers.firstIndex { $0.id == id } }
 }

@@ -1,22 +1,22 @@
 /// The entries after a snapshot, in memory, and the memberships that they set.
 struct RaftLog {
     /// The last entry that the snapshot includes.
-    private(set) var base: RaftPosition
+    private(set) var base: RaftLogPosition
     private(set) var entries: [RaftEntry]
     /// The entries' approximate size in memory.
     private(set) var byteCount = 0
     /// The membership at the base, then those that entries set, in order.
     private var memberships: [(index: UInt64, members: RaftMembership)]
 
-    init(base: RaftPosition, members: RaftMembership, entries: [RaftEntry] = []) {
+    init(base: RaftLogPosition, members: RaftMembership, entries: [RaftEntry] = []) {
         self.base = base
         self.entries = []
         memberships = [(base.index, members)]
         for entry in entries { append(entry) }
     }
 
-    var last: RaftPosition {
-        RaftPosition(index: base.index + UInt64(entries.count), term: entries.last?.term ?? base.term)
+    var last: RaftLogPosition {
+        RaftLogPosition(index: base.index + UInt64(entries.count), term: entries.last?.term ?? base.term)
     }
 
     /// The latest membership in the log, which applies whether or not it is committed.
@@ -66,19 +66,19 @@ struct RaftLog {
             byteCount -= RaftLog.estimatedMemorySize(of: entry)
         }
         entries.removeFirst(Int(index - base.index))
-        base = RaftPosition(index: index, term: term)
+        base = RaftLogPosition(index: index, term: term)
         memberships = [(index, members)] + memberships.filter { $0.index > index }
     }
 
     /// Returns the latest position at which two logs may agree: the last one whose index and term don't exceed those of `position`.
-    func matchHint(_ position: RaftPosition) -> RaftPosition {
+    func lastPossibleMatch(with position: RaftLogPosition) -> RaftLogPosition {
         var index = min(position.index, last.index)
         while index > base.index, let term = term(at: index), term > position.term { index -= 1 }
-        return RaftPosition(index: index, term: term(at: index) ?? 0)
+        return RaftLogPosition(index: index, term: term(at: index) ?? 0)
     }
 
     /// Returns the index of the entry before the longest run of entries that ends at `index` and fits in `bytes`.
-    func startIndex(ofLast bytes: Int, through index: UInt64) -> UInt64 {
+    func indexBeforeSuffix(fittingBytes bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
         while let entry = self[start], entry.approximateSize <= left {
             start = start - 1

@@ -48,7 +48,7 @@ package struct RaftMembership: Hashable, Sendable {
     }
 
     /// Returns the highest value reached by an election quorum: enough members to elect a leader or keep it in office.
-    func electionQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
+    func valueReachedByElectionQuorum(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         let electors = voters + (witness.map { [$0] } ?? [])
         let agreed = RaftMembership.highestValueReached(by: electors.count / 2 + 1, of: electors.map(value))
         guard isJoint else { return agreed }
@@ -57,8 +57,8 @@ package struct RaftMembership: Hashable, Sendable {
     }
 
     /// Returns the highest value reached by a commit quorum.
-    func commitQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
-        guard witness != nil, !isWitnessCounted else { return electionQuorumValue(value) }
+    func valueReachedByCommitQuorum(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
+        guard witness != nil, !isWitnessCounted else { return valueReachedByElectionQuorum(value) }
         return RaftMembership.highestValueReached(by: (voters.count + 1) / 2 + 1, of: voters.map(value))
     }
 

@@ -32,86 +32,88 @@ extension RaftMessage {
 
     package func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(RaftMessage.version)
-        out.byte(kind.rawValue)
-        out.unsigned(term)
+        out.writeByte(RaftMessage.version)
+        out.writeByte(kind.rawValue)
+        out.writeVarint(term)
         switch body {
         case .term, .timeoutNow: break
         case .requestVote(let request):
             request.last.encode(into: &out)
-            out.byte((request.isPreVote ? 1 : 0) | (request.isLeadershipTransfer ? 2 : 0))
-        case .requestVoteReply(let vote): out.byte((vote.isPreVote ? 1 : 0) | (vote.isGranted ? 2 : 0))
+            out.writeByte((request.isPreVote ? 1 : 0) | (request.isLeadershipTransfer ? 2 : 0))
+        case .requestVoteReply(let vote): out.writeByte((vote.isPreVote ? 1 : 0) | (vote.isGranted ? 2 : 0))
         case .appendEntries(let append):
             append.previous.encode(into: &out)
-            out.unsigned(append.leaderCommit)
-            out.unsigned(append.round)
+            out.writeVarint(append.leaderCommit)
+            out.writeVarint(append.round)
             for entry in append.entries { entry.encode(into: &out) }
         case .appendEntriesReply(let reply): reply.encode(into: &out)
-        case .committed(let index): out.unsigned(index)
-        case .readIndex(let context): out.fixedUInt64(context)
+        case .committed(let index): out.writeVarint(index)
+        case .readIndex(let context): out.writeFixedUInt64(context)
         case .readIndexReply(let context, let index):
-            out.fixedUInt64(context)
-            out.unsigned(index)
+            out.writeFixedUInt64(context)
+            out.writeVarint(index)
         case .request(let requestID, let payload):
             requestID.encode(into: &out)
             out.bytes += payload
         case .installSnapshot(let chunk):
             chunk.snapshot.encode(into: &out)
-            out.unsigned(chunk.offset)
-            out.unsigned(chunk.round)
+            out.writeVarint(chunk.offset)
+            out.writeVarint(chunk.round)
             out.bytes += chunk.bytes
         case .installSnapshotReply(let snapshot, let offset):
             snapshot.encode(into: &out)
-            out.unsigned(offset)
+            out.writeVarint(offset)
         }
         return out.bytes
     }
 
-    package init(encoded bytes: [UInt8]) throws(CompactError) {
+    package init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
         guard bytes.count <= Limits.raftMessageBytesMaximum else {
             throw .tooLarge(what: "message", count: UInt64(bytes.count))
         }
         var reader = CompactReader(bytes)
-        let version = try reader.byte()
+        let version = try reader.readByte()
         guard version == RaftMessage.version else { throw .unknown(what: "version", value: UInt64(version)) }
-        let code = try reader.byte()
+        let code = try reader.readByte()
         guard let kind = Kind(rawValue: code) else { throw .unknown(what: "message", value: UInt64(code)) }
-        term = try reader.unsigned()
+        term = try reader.readVarint()
         body = try RaftMessage.decodeBody(kind, &reader)
         try reader.requireEnd()
     }
 
-    private static func decodeBody(_ kind: Kind, _ reader: inout CompactReader) throws(CompactError) -> Body {
+    private static func decodeBody(_ kind: Kind, _ reader: inout CompactReader) throws(CompactDecodingError)
+        -> Body
+    {
         switch kind {
         case .term: return .term
         case .timeoutNow: return .timeoutNow
         case .requestVote:
-            let last = try RaftPosition(from: &reader)
-            let flags = try reader.readFlags(2)
+            let last = try RaftLogPosition(from: &reader)
+            let flags = try reader.readFlags(bitCount: 2)
             return .requestVote(
                 RequestVote(last: last, isPreVote: flags & 1 != 0, isLeadershipTransfer: flags & 2 != 0))
         case .requestVoteReply:
-            let flags = try reader.readFlags(2)
+            let flags = try reader.readFlags(bitCount: 2)
             return .requestVoteReply(RequestVoteReply(isPreVote: flags & 1 != 0, isGranted: flags & 2 != 0))
         case .appendEntries:
-            let previous = try RaftPosition(from: &reader)
-            let commit = try reader.unsigned()
-            let round = try reader.unsigned()
+            let previous = try RaftLogPosition(from: &reader)
+            let commit = try reader.readVarint()
+            let round = try reader.readVarint()
             var entries: [RaftEntry] = []
             while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
             return .appendEntries(
                 AppendEntries(previous: previous, leaderCommit: commit, round: round, entries: entries))
         case .appendEntriesReply: return .appendEntriesReply(try AppendEntriesReply(from: &reader))
         case .committed: return .committed(try reader.readLogIndex())
-        case .readIndex: return .readIndex(try reader.fixedUInt64())
+        case .readIndex: return .readIndex(try reader.readFixedUInt64())
         case .readIndexReply:
-            return .readIndexReply(try reader.fixedUInt64(), index: try reader.readLogIndex())
+            return .readIndexReply(try reader.readFixedUInt64(), index: try reader.readLogIndex())
         case .request:
             return .request(try RaftRequestID(from: &reader), try reader.readBytes(reader.remaining))
         case .installSnapshot:
             let snapshot = try RaftSnapshotID(from: &reader)
-            let offset = try reader.unsigned()
-            let round = try reader.unsigned()
+            let offset = try reader.readVarint()
+            let round = try reader.readVarint()
             let bytes = try reader.readBytes(reader.remaining)
             guard offset <= snapshot.bytes, UInt64(bytes.count) <= snapshot.bytes - offset else {
                 throw .tooLarge(what: "piece", count: offset)
@@ -119,76 +121,78 @@ extension RaftMessage {
             return .installSnapshot(
                 InstallSnapshot(snapshot: snapshot, offset: offset, round: round, bytes: bytes))
         case .installSnapshotReply:
-            return .installSnapshotReply(try RaftSnapshotID(from: &reader), offset: try reader.unsigned())
+            return .installSnapshotReply(try RaftSnapshotID(from: &reader), offset: try reader.readVarint())
         }
     }
 }
 
 extension RaftMessage.AppendEntriesReply {
     fileprivate func encode(into out: inout CompactWriter) {
-        out.unsigned(round)
+        out.writeVarint(round)
         switch outcome {
         case .matches(let index):
-            out.byte(0)
-            out.unsigned(index)
+            out.writeByte(0)
+            out.writeVarint(index)
         case .differs(let previous, let matchHint):
-            out.byte(1)
-            out.unsigned(previous)
+            out.writeByte(1)
+            out.writeVarint(previous)
             matchHint.encode(into: &out)
         }
     }
 
-    fileprivate init(from reader: inout CompactReader) throws(CompactError) {
-        round = try reader.unsigned()
-        if try reader.readFlags(1) == 0 {
+    fileprivate init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        round = try reader.readVarint()
+        if try reader.readFlags(bitCount: 1) == 0 {
             outcome = .matches(try reader.readLogIndex())
         } else {
             outcome = .differs(
-                previous: try reader.readLogIndex(), matchHint: try RaftPosition(from: &reader))
+                previous: try reader.readLogIndex(), matchHint: try RaftLogPosition(from: &reader))
         }
     }
 }
 
 extension CompactReader {
     /// Reads a byte of flags, and throws if any bit other than the lowest `count` is set.
-    mutating func readFlags(_ count: UInt8) throws(CompactError) -> UInt8 {
-        let flags = try byte()
+    mutating func readFlags(bitCount count: UInt8) throws(CompactDecodingError) -> UInt8 {
+        let flags = try readByte()
         guard flags >> count == 0 else { throw .unknown(what: "flags", value: UInt64(flags)) }
         return flags
     }
 
     /// Reads a log index. Values above 2^60 are rejected, so that arithmetic on indices can't overflow.
-    mutating func readLogIndex() throws(CompactError) -> UInt64 {
-        let index = try unsigned()
+    mutating func readLogIndex() throws(CompactDecodingError) -> UInt64 {
+        let index = try readVarint()
         guard index <= 1 << 60 else { throw .tooLarge(what: "index", count: index) }
         return index
     }
 }
 
-extension RaftPosition {
+extension RaftLogPosition {
     func encode(into out: inout CompactWriter) {
-        out.unsigned(index)
-        out.unsigned(term)
+        out.writeVarint(index)
+        out.writeVarint(term)
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        self.init(index: try reader.readLogIndex(), term: try reader.unsigned())
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        self.init(index: try reader.readLogIndex(), term: try reader.readVarint())
     }
 }
 
 extension RaftNodeID {
-    init(from reader: inout CompactReader) throws(CompactError) { self.init(try reader.fixedUInt64()) }
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        self.init(try reader.readFixedUInt64())
+    }
 }
 
 extension RaftRequestID {
     func encode(into out: inout CompactWriter) {
-        out.fixedUInt64(node.number)
-        for number in [incarnation, number, settled] { out.unsigned(number) }
+        out.writeFixedUInt64(node.number)
+        for number in [incarnation, number, settled] { out.writeVarint(number) }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
         self.init(
-            node: try RaftNodeID(from: &reader), incarnation: try reader.unsigned(),
+            node: try RaftNodeID(from: &reader), incarnation: try reader.readVarint(),
             number: try reader.readLogIndex(),
             settled: try reader.readLogIndex())
         guard number > settled else { throw .notCanonical(at: reader.offset) }
@@ -198,17 +202,17 @@ extension RaftRequestID {
 extension RaftSnapshotID {
     func encode(into out: inout CompactWriter) {
         lastIncluded.encode(into: &out)
-        out.unsigned(bytes)
-        out.unsigned(UInt64(checksum))
+        out.writeVarint(bytes)
+        out.writeVarint(UInt64(checksum))
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        lastIncluded = try RaftPosition(from: &reader)
-        bytes = try reader.unsigned()
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        lastIncluded = try RaftLogPosition(from: &reader)
+        bytes = try reader.readVarint()
         guard bytes <= UInt64(Limits.raftSnapshotBytesMaximum) else {
             throw .tooLarge(what: "image", count: bytes)
         }
-        let word = try reader.unsigned()
+        let word = try reader.readVarint()
         guard let checksum = UInt32(exactly: word) else { throw .tooLarge(what: "checksum", count: word) }
         self.checksum = checksum
     }
@@ -217,16 +221,16 @@ extension RaftSnapshotID {
 extension RaftMembership {
     func encode(into out: inout CompactWriter) {
         for list in [voters, outgoing, learners, witness.map { [$0] } ?? []] {
-            out.unsigned(UInt64(list.count))
-            for id in list { out.fixedUInt64(id.number) }
+            out.writeVarint(UInt64(list.count))
+            for id in list { out.writeFixedUInt64(id.number) }
         }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
         var lists: [[RaftNodeID]] = []
         for _ in 0..<4 {
             var list: [RaftNodeID] = []
-            for _ in 0..<(try reader.count(of: "members", least: 8)) {
+            for _ in 0..<(try reader.readItemCount(of: "members", minimumItemSize: 8)) {
                 let id = try RaftNodeID(from: &reader)
                 guard list.last.map({ $0 < id }) ?? true else { throw .notCanonical(at: reader.offset) }
                 list.append(id)
@@ -240,33 +244,33 @@ extension RaftMembership {
 
 extension RaftEntry {
     func encode(into out: inout CompactWriter) {
-        out.unsigned(term)
+        out.writeVarint(term)
         switch content {
-        case .noOp: out.byte(0)
+        case .noOp: out.writeByte(0)
         case .members(let members):
-            out.byte(1)
+            out.writeByte(1)
             members.encode(into: &out)
         case .changes(let requestID, let changes, let answer):
-            out.byte(2)
+            out.writeByte(2)
             requestID.encode(into: &out)
             for bytes in [changes, answer] {
-                out.unsigned(UInt64(bytes.count))
+                out.writeVarint(UInt64(bytes.count))
                 out.bytes += bytes
             }
         }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        term = try reader.unsigned()
-        let kind = try reader.byte()
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        term = try reader.readVarint()
+        let kind = try reader.readByte()
         switch kind {
         case 0: content = .noOp
         case 1: content = .members(try RaftMembership(from: &reader))
         case 2:
             let requestID = try RaftRequestID(from: &reader)
-            let changes = try reader.readBytes(try reader.count(of: "bytes"))
+            let changes = try reader.readBytes(try reader.readItemCount(of: "bytes"))
             content = .changes(
-                requestID, changes, answer: try reader.readBytes(try reader.count(of: "bytes")))
+                requestID, changes, answer: try reader.readBytes(try reader.readItemCount(of: "bytes")))
         default: throw .unknown(what: "entry", value: UInt64(kind))
         }
     }

@@ -31,7 +31,7 @@ package struct RaftMessage: Hashable, Sendable {
     }
 
     package struct RequestVote: Hashable, Sendable {
-        package var last: RaftPosition
+        package var last: RaftLogPosition
         /// Whether this is a pre-vote, which only asks whether the receiver would vote, and changes no persistent state.
         package var isPreVote: Bool
         /// Whether the leader requested this election, in which case followers vote even though they have a leader.
@@ -45,7 +45,7 @@ package struct RaftMessage: Hashable, Sendable {
 
     package struct AppendEntries: Hashable, Sendable {
         /// The position of the entry before `entries`: the Raft paper's prevLogIndex and prevLogTerm.
-        package var previous: RaftPosition
+        package var previous: RaftLogPosition
         package var leaderCommit: UInt64
         /// The heartbeat round. The reply echoes it to confirm that the sender was still the leader, which reads depend on.
         package var round: UInt64
@@ -60,7 +60,7 @@ package struct RaftMessage: Hashable, Sendable {
             /// The follower's log matches the leader's up to this index, and is durable up to it.
             case matches(UInt64)
             /// The follower has no matching entry at `previous`. `matchHint` is the latest position at which the logs may agree.
-            case differs(previous: UInt64, matchHint: RaftPosition)
+            case differs(previous: UInt64, matchHint: RaftLogPosition)
         }
     }
 
@@ -74,7 +74,7 @@ package struct RaftMessage: Hashable, Sendable {
 
 /// Identifies an encoded snapshot while its chunks are transferred.
 package struct RaftSnapshotID: Hashable, Sendable {
-    package var lastIncluded: RaftPosition
+    package var lastIncluded: RaftLogPosition
     package var bytes: UInt64
     package var checksum: UInt32
 }

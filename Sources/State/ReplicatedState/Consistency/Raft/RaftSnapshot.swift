@@ -4,19 +4,20 @@ import Primitives
 
 /// The state machine and the client sessions at one entry. `state` is opaque to Raft.
 package struct RaftSnapshot: Hashable, Sendable {
-    package var lastIncluded: RaftPosition
+    package var lastIncluded: RaftLogPosition
     package var members: RaftMembership
-    var sessions: RaftSessions
+    var sessions: RaftClientSessions
     package var state: [UInt8]
 
     package init() {
-        lastIncluded = RaftPosition()
+        lastIncluded = RaftLogPosition()
         members = RaftMembership()
-        sessions = RaftSessions()
+        sessions = RaftClientSessions()
         state = []
     }
 
-    init(lastIncluded: RaftPosition, members: RaftMembership, sessions: RaftSessions, state: [UInt8]) {
+    init(lastIncluded: RaftLogPosition, members: RaftMembership, sessions: RaftClientSessions, state: [UInt8])
+    {
         self.lastIncluded = lastIncluded
         self.members = members
         self.sessions = sessions
@@ -27,15 +28,17 @@ package struct RaftSnapshot: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(RaftSnapshot.version)
+        out.writeByte(RaftSnapshot.version)
         lastIncluded.encode(into: &out)
         members.encode(into: &out)
-        out.unsigned(UInt64(sessions.rows.count))
+        out.writeVarint(UInt64(sessions.rows.count))
         for row in sessions.rows {
-            out.fixedUInt64(row.node.number)
-            for number in [row.incarnation, row.settled, UInt64(row.answers.count)] { out.unsigned(number) }
+            out.writeFixedUInt64(row.node.number)
+            for number in [row.incarnation, row.settled, UInt64(row.answers.count)] {
+                out.writeVarint(number)
+            }
             for answer in row.answers {
-                out.unsigned(UInt64(answer.count))
+                out.writeVarint(UInt64(answer.count))
                 out.bytes += answer
             }
         }
@@ -43,23 +46,23 @@ package struct RaftSnapshot: Hashable, Sendable {
         return out.bytes
     }
 
-    init(encoded bytes: [UInt8]) throws(CompactError) {
+    init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(bytes)
-        let version = try reader.byte()
+        let version = try reader.readByte()
         guard version == RaftSnapshot.version else { throw .unknown(what: "version", value: UInt64(version)) }
-        lastIncluded = try RaftPosition(from: &reader)
+        lastIncluded = try RaftLogPosition(from: &reader)
         members = try RaftMembership(from: &reader)
-        sessions = RaftSessions()
-        for _ in 0..<(try reader.count(of: "sessions", least: 11)) {
+        sessions = RaftClientSessions()
+        for _ in 0..<(try reader.readItemCount(of: "sessions", minimumItemSize: 11)) {
             let node = try RaftNodeID(from: &reader)
             guard sessions.rows.last.map({ $0.node < node }) ?? true else {
                 throw .notCanonical(at: reader.offset)
             }
-            let incarnation = try reader.unsigned()
+            let incarnation = try reader.readVarint()
             let settled = try reader.readLogIndex()
             var answers: [[UInt8]] = []
-            for _ in 0..<(try reader.count(of: "answers")) {
-                answers.append(try reader.readBytes(try reader.count(of: "bytes")))
+            for _ in 0..<(try reader.readItemCount(of: "answers")) {
+                answers.append(try reader.readBytes(try reader.readItemCount(of: "bytes")))
             }
             sessions.rows.append(
                 .init(node: node, incarnation: incarnation, settled: settled, answers: answers))
@@ -69,12 +72,12 @@ package struct RaftSnapshot: Hashable, Sendable {
 }
 
 /// A record on a replica's disk.
-package enum RaftRecord: Hashable, Sendable {
+package enum RaftDiskRecord: Hashable, Sendable {
     /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
-    case hardState(HardState)
+    case hardState(RaftHardState)
     /// Starts an empty log after this position. Written when a new group forms, or when a witness records a later position.
-    case begin(RaftPosition, RaftMembership)
+    case begin(RaftLogPosition, RaftMembership)
 
     var type: UInt8 {
         switch self {
@@ -88,7 +91,7 @@ package enum RaftRecord: Hashable, Sendable {
         var out = CompactWriter()
         switch self {
         case .entry(let index, let entry):
-            out.unsigned(index)
+            out.writeVarint(index)
             entry.encode(into: &out)
         case .hardState(let hardState): hardState.encode(into: &out)
         case .begin(let position, let members):
@@ -98,38 +101,38 @@ package enum RaftRecord: Hashable, Sendable {
         return out.bytes
     }
 
-    init(type: UInt8, _ bytes: [UInt8]) throws(CompactError) {
+    init(type: UInt8, _ bytes: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(bytes)
         switch type {
         case 1: self = .entry(index: try reader.readLogIndex(), try RaftEntry(from: &reader))
-        case 2: self = .hardState(try HardState(from: &reader))
-        case 3: self = .begin(try RaftPosition(from: &reader), try RaftMembership(from: &reader))
+        case 2: self = .hardState(try RaftHardState(from: &reader))
+        case 3: self = .begin(try RaftLogPosition(from: &reader), try RaftMembership(from: &reader))
         default: throw .unknown(what: "record", value: UInt64(type))
         }
         try reader.requireEnd()
     }
 }
 
-extension HardState {
+extension RaftHardState {
     func encode(into out: inout CompactWriter) {
-        out.unsigned(currentTerm)
-        out.unsigned(incarnation)
-        out.fixedUInt64(group)
-        out.byte(votedFor == nil ? 0 : 1)
-        if let votedFor { out.fixedUInt64(votedFor.number) }
+        out.writeVarint(currentTerm)
+        out.writeVarint(incarnation)
+        out.writeFixedUInt64(group)
+        out.writeByte(votedFor == nil ? 0 : 1)
+        if let votedFor { out.writeFixedUInt64(votedFor.number) }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        currentTerm = try reader.unsigned()
-        incarnation = try reader.unsigned()
-        group = try reader.fixedUInt64()
-        votedFor = try reader.readFlags(1) == 1 ? try RaftNodeID(from: &reader) : nil
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        currentTerm = try reader.readVarint()
+        incarnation = try reader.readVarint()
+        group = try reader.readFixedUInt64()
+        votedFor = try reader.readFlags(bitCount: 1) == 1 ? try RaftNodeID(from: &reader) : nil
     }
 }
 
 /// A replica's state on disk: its hard state, a snapshot, and the entries after that, applied or not.
-package struct PersistentState: Hashable, Sendable {
-    package var hardState = HardState()
+package struct RaftPersistentState: Hashable, Sendable {
+    package var hardState = RaftHardState()
     package var snapshot = RaftSnapshot()
     package var entries: [RaftEntry] = []
 
@@ -139,21 +142,21 @@ package struct PersistentState: Hashable, Sendable {
         var out = CompactWriter()
         hardState.encode(into: &out)
         let bytes = snapshot.encoded()
-        out.unsigned(UInt64(bytes.count))
+        out.writeVarint(UInt64(bytes.count))
         out.bytes += bytes
         for entry in entries { entry.encode(into: &out) }
         return out.bytes
     }
 
-    init(encoded bytes: [UInt8]) throws(CompactError) {
+    init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
         var reader = CompactReader(bytes)
-        hardState = try HardState(from: &reader)
-        snapshot = try RaftSnapshot(encoded: try reader.readBytes(try reader.count(of: "bytes")))
+        hardState = try RaftHardState(from: &reader)
+        snapshot = try RaftSnapshot(encoded: try reader.readBytes(try reader.readItemCount(of: "bytes")))
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
     /// Returns whether `record` would replace an entry of a later term. Used only by the test defect `recoversByTerm`.
-    func hasLaterTerm(than record: RaftRecord) -> Bool {
+    func hasEntryWithLaterTerm(than record: RaftDiskRecord) -> Bool {
         guard case .entry(let index, let entry) = record, index > snapshot.lastIncluded.index else {
             return false
         }
@@ -162,7 +165,7 @@ package struct PersistentState: Hashable, Sendable {
     }
 
     /// Replays the next record of the log file. Returns false if entries are missing before it.
-    mutating func replay(_ record: RaftRecord) -> Bool {
+    mutating func replay(_ record: RaftDiskRecord) -> Bool {
         switch record {
         case .hardState(let hardState): self.hardState = hardState
         case .begin(let position, let members):

@@ -16,12 +16,12 @@ package struct RaftStorage: Sendable {
     package enum Effect: Equatable, Sendable {
         case perform(DiskJob)
         /// The log was opened and replayed. `records` is the number of its last record.
-        case opened(PersistentState, records: UInt64)
+        case opened(RaftPersistentState, records: UInt64)
         case refused(StateLogError)
         /// The log is readable, but has a gap between its entries, or a snapshot or record that can't be decoded.
         case gapped
         case persisted(through: UInt64)
-        /// Call `save` after performing all other effects of this turn.
+        /// Call `beginSavingSnapshot` after performing all other effects of this turn.
         case saveWanted
         /// A snapshot that covers the entries up to this index is on disk.
         case saved(through: UInt64)
@@ -37,9 +37,9 @@ package struct RaftStorage: Sendable {
         case install
     }
 
-    @PlantedDefect package var mutant: RaftMutant
+    @PlantedDefect package var mutant: RaftTestDefect
     private var log: StateLog
-    private var persistentState = PersistentState()
+    private var persistentState = RaftPersistentState()
     private var stream: [UInt8] = []
     private var isGapped = false
     private var purpose: SnapshotPurpose?
@@ -47,9 +47,9 @@ package struct RaftStorage: Sendable {
     /// A snapshot from the leader that isn't on disk yet.
     private var awaiting: RaftSnapshot?
     /// The most recently appended hard state.
-    private var hardState = HardState()
+    private var hardState = RaftHardState()
 
-    package init(group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes) {
+    package init(group: StateGroupID, segmentBytes: Int = Limits.stateSegmentBytes) {
         log = StateLog(configuration: StateLogConfiguration(group: group, segmentBytes: segmentBytes))
     }
 
@@ -61,7 +61,7 @@ package struct RaftStorage: Sendable {
     }
 
     /// Appends a record without backpressure, because `RaftCore` has already applied it. Incoming requests are throttled instead.
-    package mutating func append(_ record: RaftRecord, _ effects: inout [Effect]) {
+    package mutating func append(_ record: RaftDiskRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {
             _ = try log.append(record.encoded(), type: record.type, isReserved: true)
@@ -72,15 +72,16 @@ package struct RaftStorage: Sendable {
 
     package mutating func flush(at now: MonotonicTime, _ effects: inout [Effect]) {
         if let awaiting, purpose == nil, log.beginSnapshot() != nil {
-            var persistentState = PersistentState()
+            var persistentState = RaftPersistentState()
             persistentState.hardState = hardState
             persistentState.snapshot = awaiting
-            write(persistentState, .install)
+            beginWritingSnapshot(persistentState, .install)
         }
         withLog(&effects) { log, out in log.flush(at: now, effects: &out) }
     }
 
-    package mutating func handle(_ outcome: DiskOutcome, at now: MonotonicTime, _ effects: inout [Effect]) {
+    package mutating func handle(_ outcome: DiskJobOutcome, at now: MonotonicTime, _ effects: inout [Effect])
+    {
         withLog(&effects) { log, out in log.handle(outcome, at: now, effects: &out) }
     }
 
@@ -95,15 +96,17 @@ package struct RaftStorage: Sendable {
     // MARK: Snapshots
 
     /// Starts writing a snapshot, unless another is in progress. All records that `persistentState` covers must already be appended.
-    package mutating func save(_ persistentState: PersistentState) {
+    package mutating func beginSavingSnapshot(_ persistentState: RaftPersistentState) {
         guard purpose == nil, awaiting == nil, log.beginSnapshot() != nil else { return }
-        write(persistentState, .own(through: persistentState.snapshot.lastIncluded.index))
+        beginWritingSnapshot(persistentState, .own(through: persistentState.snapshot.lastIncluded.index))
     }
 
     /// Replaces everything on disk except the hard state with `snapshot`. The `installed` effect reports completion.
     package mutating func install(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
-    private mutating func write(_ persistentState: PersistentState, _ purpose: SnapshotPurpose) {
+    private mutating func beginWritingSnapshot(
+        _ persistentState: RaftPersistentState, _ purpose: SnapshotPurpose
+    ) {
         self.purpose = purpose
         stream = persistentState.encoded()
         written = 0
@@ -138,14 +141,14 @@ package struct RaftStorage: Sendable {
         case .chunk(let bytes): stream += bytes
         case .forget:
             stream = []
-            persistentState = PersistentState()
-        case .record(_, let type, let payload): replay(type, payload)
+            persistentState = RaftPersistentState()
+        case .record(_, let type, let payload): replayRecord(type: type, payload: payload)
         case .opened(let opening):
-            readSnapshot()
+            decodeBufferedSnapshot()
             guard !isGapped else { return effects.append(.gapped) }
             hardState = persistentState.hardState
             effects.append(.opened(persistentState, records: opening.last))
-            persistentState = PersistentState()
+            persistentState = RaftPersistentState()
         case .refused(let refusal): effects.append(.refused(refusal))
         case .durable(let through): effects.append(.persisted(through: through))
         case .snapshotWanted: effects.append(.saveWanted)
@@ -170,9 +173,9 @@ package struct RaftStorage: Sendable {
         }
     }
 
-    private mutating func readSnapshot() {
+    private mutating func decodeBufferedSnapshot() {
         guard !stream.isEmpty else { return }
-        if let snapshot = try? PersistentState(encoded: stream) {
+        if let snapshot = try? RaftPersistentState(encoded: stream) {
             persistentState = snapshot
         } else {
             isGapped = true
@@ -180,10 +183,10 @@ package struct RaftStorage: Sendable {
         stream = []
     }
 
-    private mutating func replay(_ type: UInt8, _ payload: [UInt8]) {
-        readSnapshot()
-        guard !isGapped, let record = try? RaftRecord(type: type, payload),
-            (mutant == .recoversByTerm && persistentState.hasLaterTerm(than: record))
+    private mutating func replayRecord(type: UInt8, payload: [UInt8]) {
+        decodeBufferedSnapshot()
+        guard !isGapped, let record = try? RaftDiskRecord(type: type, payload),
+            (mutant == .recoversByTerm && persistentState.hasEntryWithLaterTerm(than: record))
                 || persistentState.replay(record)
         else {
             isGapped = true

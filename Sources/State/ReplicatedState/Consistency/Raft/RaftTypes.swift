@@ -12,7 +12,7 @@ package struct RaftNodeID: Hashable, Comparable, Sendable {
 }
 
 /// An entry's index and term. Comparing the last positions of two logs gives the Raft paper's "more up-to-date" order.
-package struct RaftPosition: Hashable, Comparable, Sendable {
+package struct RaftLogPosition: Hashable, Comparable, Sendable {
     package var index: UInt64
     package var term: UInt64
 
@@ -21,7 +21,7 @@ package struct RaftPosition: Hashable, Comparable, Sendable {
         self.term = term
     }
 
-    package static func < (one: RaftPosition, other: RaftPosition) -> Bool {
+    package static func < (one: RaftLogPosition, other: RaftLogPosition) -> Bool {
         (one.term, one.index) < (other.term, other.index)
     }
 }
@@ -70,7 +70,7 @@ package struct RaftEntry: Hashable, Sendable {
 }
 
 /// The persistent state besides the log. A change must be durable before any message reveals it.
-package struct HardState: Hashable, Sendable {
+package struct RaftHardState: Hashable, Sendable {
     package var currentTerm: UInt64 = 0
     /// The candidate that got this replica's vote in `currentTerm`.
     package var votedFor: RaftNodeID?

@@ -15,15 +15,15 @@ import Primitives
 
 extension StateServer {
     /// Returns the user named `name`, or nil if there is none.
-    func user(_ name: ByteString) -> AccessUser? {
-        guard name == AccessUser.defaultName else { return administration.users[name] }
+    func user(named name: ByteString) -> ACLUser? {
+        guard name == ACLUser.defaultName else { return administration.users[name] }
         var user = administration.users[name] ?? .unrestricted
         if let password = configuration.password { user.requirePassword(password) }
         return user
     }
 
     private var isDefaultUserPasswordless: Bool {
-        administration.users[AccessUser.defaultName]?.allowsPasswordlessLogin ?? true
+        administration.users[ACLUser.defaultName]?.allowsPasswordlessLogin ?? true
     }
 
     /// Whether a new connection can run commands without AUTH.
@@ -31,32 +31,32 @@ extension StateServer {
 
     // MARK: Authentication
 
-    mutating func authenticate() throws(RedisError) {
+    mutating func executeAUTH() throws(RedisError) {
         let arguments = keyspace.arguments
         guard arguments.count <= 3 else { throw .syntax }
-        if arguments.count == 2, user(AccessUser.defaultName)?.needsNoPassword == true {
+        if arguments.count == 2, user(named: ACLUser.defaultName)?.needsNoPassword == true {
             throw RedisError(
                 "AUTH <password> called without any password configured for the default user. Are you sure "
                     + "your configuration is correct?")
         }
-        let name = arguments.count == 3 ? arguments[1] : AccessUser.defaultName
-        try authenticate(name, arguments[arguments.count - 1])
-        keyspace.reply.ok()
+        let name = arguments.count == 3 ? arguments[1] : ACLUser.defaultName
+        try authenticate(user: name, password: arguments[arguments.count - 1])
+        keyspace.reply.writeOK()
     }
 
-    mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(RedisError) {
+    mutating func authenticate(user name: ByteString, password: ByteString) throws(RedisError) {
         // Check an unknown name against an empty user, so that the check takes the same time.
-        guard (user(name) ?? AccessUser()).accepts(password) else {
-            log(AccessDenial(reason: .auth, object: "AUTH"), of: name)
+        guard (user(named: name) ?? ACLUser()).acceptsPassword(password) else {
+            logDenial(ACLDenial(reason: .auth, object: "AUTH"), forUser: name)
             throw RedisError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
         }
         current.user = name
         current.isAuthenticated = true
-        current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserPasswordless
+        current.hasSignedIn = name != ACLUser.defaultName || !isDefaultUserPasswordless
     }
 
     /// Keeps `client` authenticated if its successful call `words` was an ACL SETUSER of its own user.
-    func keepAuthenticated(_ client: StateClient, after words: ContiguousArray<ByteString>) {
+    func keepAuthenticated(_ client: StateClient, afterCommand words: ContiguousArray<ByteString>) {
         guard words.count > 2, words[0].equalsKeyword("acl"), words[1].equalsKeyword("setuser"),
             words[2] == client.user
         else { return }
@@ -67,15 +67,15 @@ extension StateServer {
     // MARK: Permission checks
 
     /// Returns the reason why the current connection may not make this call, or nil if it may.
-    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
         if let user = administration.users[current.user] { return user.denial(of: command, words) }
-        return current.user == AccessUser.defaultName ? nil : AccessUser().denial(of: command, words)
+        return current.user == ACLUser.defaultName ? nil : ACLUser().denial(of: command, words)
     }
 
     /// Throws unless the current user may make the call in `keyspace.arguments`. The error text differs in scripts and in EXEC.
     mutating func checkUserPermissions(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
         guard let denial = denial(of: command, keyspace.arguments) else { return }
-        log(denial, of: current.user, isInExec: isInExec)
+        logDenial(denial, forUser: current.user, isInExec: isInExec)
         if let option = denial.sortOption {
             throw RedisError("\(option) option of SORT denied due to insufficient ACL permissions.")
         }
@@ -98,13 +98,13 @@ extension StateServer {
     }
 
     /// Records a denial for ACL LOG, which merges similar denials within a minute.
-    private mutating func log(_ denial: AccessDenial, of name: ByteString, isInExec: Bool = false) {
-        func cut(_ word: ByteString) -> ByteString { ByteString(Array(word.bytes.prefix(1024))) }
-        var entry = AccessLogEntry(
+    private mutating func logDenial(_ denial: ACLDenial, forUser name: ByteString, isInExec: Bool = false) {
+        func truncatedForLog(_ word: ByteString) -> ByteString { ByteString(Array(word.bytes.prefix(1024))) }
+        var entry = ACLLogEntry(
             reason: denial.reason,
             context: keyspace.isInScript ? "lua" : isInExec || current.isInTransaction ? "multi" : "toplevel",
-            object: cut(denial.object), user: cut(name), time: now.monotonic,
-            client: current.description(now: now, unread: 0))
+            object: truncatedForLog(denial.object), user: truncatedForLog(name), time: now.monotonic,
+            client: current.clientListLine(now: now, unreadBytes: 0))
         let same = administration.denials.prefix(10).firstIndex {
             ($0.reason, $0.context, $0.object, $0.user) == (
                 entry.reason, entry.context, entry.object, entry.user
@@ -119,32 +119,32 @@ extension StateServer {
     // MARK: Catalog changes
 
     /// Reloads the users and function libraries whose catalog entries have changed, and applies changed users to their connections.
-    mutating func reloadChangedCatalog() {
+    mutating func reloadChangedCatalogEntries() {
         var hasUsers = false
         var hasLibraries = false
         for key in keyspace.catalog.changed {
-            guard let (kind, name) = Catalog.parseKey(key) else { continue }
-            let words = keyspace.catalog.entries[key].map(Catalog.decodeWords)
+            guard let (kind, name) = UserAndFunctionCatalog.parseKey(key) else { continue }
+            let words = keyspace.catalog.entries[key].map(UserAndFunctionCatalog.decodeWords)
             switch kind {
             case .user:
                 hasUsers = true
-                administration.users[name] = words.map(AccessUser.init(stored:))
+                administration.users[name] = words.map(ACLUser.init(stored:))
             case .library:
                 hasLibraries = true
                 administration.libraries[name] = words.flatMap { ScriptLibrary(name, stored: $0) }
             }
         }
         keyspace.catalog.changed = []
-        if hasLibraries { indexFunctions() }
+        if hasLibraries { rebuildFunctionIndex() }
         guard hasUsers else { return }
         for id in clients.keys.sorted() { if let client = clients[id] { enforceUserRules(on: client) } }
-        updateCommandGuards()
+        updateCommandCheckFlags()
     }
 
     /// Closes a connection whose user was deleted, or that would keep receiving data that it may no longer see.
     private mutating func enforceUserRules(on client: StateClient) {
         guard let user = administration.users[client.user] else {
-            if client.user != AccessUser.defaultName { closeAfterOutput(client) }
+            if client.user != ACLUser.defaultName { closeAfterOutput(client) }
             return
         }
         if !client.hasSignedIn, !user.allowsPasswordlessLogin { client.isAuthenticated = false }
@@ -152,13 +152,15 @@ extension StateServer {
             client.subscriptions > 0 || client.isMonitor || client.blocked != nil || client.tracking != nil
         let isRefused =
             client.channels.contains { name in
-                !user.selectors.contains { $0.allows(ShardChannel.name(of: name) ?? name, isPattern: false) }
+                !user.selectors.contains {
+                    $0.allowsChannel(ShardChannel.shardChannelName(of: name) ?? name, isPattern: false)
+                }
             }
             || client.patterns.contains { name in
-                !user.selectors.contains { $0.allows(name, isPattern: true) }
+                !user.selectors.contains { $0.allowsChannel(name, isPattern: true) }
             }
             || client.isMonitor
-                && table.command("monitor").flatMap { user.denial(of: $0, ["monitor"]) } != nil
+                && table.topLevelCommand(named: "monitor").flatMap { user.denial(of: $0, ["monitor"]) } != nil
         if isRefused || listens && !client.isAuthenticated { closeAfterOutput(client) }
     }
 
@@ -169,7 +171,7 @@ extension StateServer {
     /// Returns the calls, each prefixed with `MESH.AS` and the client's user name. The name is empty if the client hasn't signed
     /// in. Calls of an unmodified default user get no prefix.
     func prefixedWithUser(_ calls: ForwardedCalls, by client: StateClient) -> ForwardedCalls {
-        guard client.user != AccessUser.defaultName || administration.users[client.user] != nil else {
+        guard client.user != ACLUser.defaultName || administration.users[client.user] != nil else {
             return calls
         }
         let head = [StateServer.signature, client.hasSignedIn ? client.user : .empty]
@@ -182,10 +184,10 @@ extension StateServer {
             calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []
         let isSigned = first.count > 2 && first[0] == StateServer.signature
         if isSigned, first[1].count > 0 {
-            (guest.user, guest.isAuthenticated) = (first[1], user(first[1]) != nil)
+            (guest.user, guest.isAuthenticated) = (first[1], user(named: first[1]) != nil)
         } else {
             (guest.user, guest.isAuthenticated) = (
-                AccessUser.defaultName, !isGuarded || isDefaultUserPasswordless
+                ACLUser.defaultName, !isGuarded || isDefaultUserPasswordless
             )
         }
         return isSigned ? calls.mapCommands { $0.count > 2 ? Array($0.dropFirst(2)) : $0 } : calls
@@ -203,8 +205,8 @@ extension ForwardedCalls {
     }
 }
 
-struct AccessLogEntry {
-    let reason: AccessDenial.Reason
+struct ACLLogEntry {
+    let reason: ACLDenial.Reason
     let context: String
     let object: ByteString
     let user: ByteString

@@ -8,31 +8,33 @@ extension Keyspace {
         var kind: Kind
         var overflow: Overflow
         var position: Int
-        var field: BitField
+        var field: BitFieldType
         var number: Int64 = 0
     }
 
-    mutating func bitField(isReadOnly: Bool) throws(RedisError) {
-        let (steps, last) = try parseFieldOperations()
+    mutating func executeBITFIELD(isReadOnly: Bool) throws(RedisError) {
+        let (steps, last) = try parseBitFieldOperations()
         guard let last else {
             let string = try findStringForRead(arguments[1])?.bytes ?? []
-            reply.array(steps.count)
-            for step in steps { reply.integer(step.field.value(at: step.position, of: string)) }
+            reply.writeArrayHeader(steps.count)
+            for step in steps { reply.writeInteger(step.field.readValue(atBit: step.position, in: string)) }
             return
         }
         if isReadOnly { throw RedisError("BITFIELD_RO only supports the GET subcommand") }
         var answers: [Int64?] = []
-        try changeBits(upTo: last) { bytes in
+        try modifyBitmap(throughBit: last) { bytes in
             var count = 0
-            for step in steps { answers.append(Keyspace.run(step, on: &bytes, &count)) }
+            for step in steps {
+                answers.append(Keyspace.applyBitFieldOperation(step, to: &bytes, changeCount: &count))
+            }
             return count
         }
-        reply.array(answers.count)
-        for answer in answers { if let answer { reply.integer(answer) } else { reply.null() } }
+        reply.writeArrayHeader(answers.count)
+        for answer in answers { if let answer { reply.writeInteger(answer) } else { reply.writeNull() } }
     }
 
     /// Parses the BITFIELD operations. Also returns the offset of the last bit that they write, or nil if they only read.
-    private func parseFieldOperations() throws(RedisError) -> ([BitFieldOperation], last: Int?) {
+    private func parseBitFieldOperations() throws(RedisError) -> ([BitFieldOperation], last: Int?) {
         var steps: [BitFieldOperation] = []
         var overflow = BitFieldOperation.Overflow.wrap
         var last: Int?
@@ -54,12 +56,12 @@ extension Keyspace {
             } else {
                 throw .syntax
             }
-            guard let field = BitField(arguments[position + 1]) else {
+            guard let field = BitFieldType(arguments[position + 1]) else {
                 throw RedisError(
                     "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 "
                         + "is.")
             }
-            let offset = try bitOffset(position + 2, width: Int64(field.width))
+            let offset = try parseBitOffset(at: position + 2, fieldWidth: Int64(field.width))
             var step = BitFieldOperation(kind: kind, overflow: overflow, position: offset, field: field)
             if kind != .get {
                 last = max(last ?? 0, offset + field.width - 1)
@@ -79,29 +81,30 @@ extension Keyspace {
     }
 
     /// Runs one BITFIELD operation and returns its reply. Returns nil, changing nothing, if it overflows under OVERFLOW FAIL.
-    private static func run(_ step: BitFieldOperation, on bytes: inout [UInt8], _ count: inout Int) -> Int64?
-    {
-        let old = step.field.value(at: step.position, of: bytes)
+    private static func applyBitFieldOperation(
+        _ step: BitFieldOperation, to bytes: inout [UInt8], changeCount count: inout Int
+    ) -> Int64? {
+        let old = step.field.readValue(atBit: step.position, in: bytes)
         guard step.kind != .get else { return old }
         let isSum = step.kind == .increase
         let base = isSum ? old : step.number
         let added = isSum ? step.number : 0
         var new = base &+ added
-        if let isHigh = step.field.overflows(base, added) {
+        if let isHigh = step.field.overflowIsAboveMaximum(base: base, adding: added) {
             switch step.overflow {
             case .fail: return nil
-            case .wrap: new = step.field.wrapped(new)
+            case .wrap: new = step.field.truncatedToWidth(new)
             case .saturate: new = isHigh ? step.field.maximumValue : step.field.minimumValue
             }
         }
-        step.field.set(new, at: step.position, of: &bytes)
+        step.field.writeValue(new, atBit: step.position, in: &bytes)
         if old != new { count += 1 }
         return isSum ? new : old
     }
 }
 
 /// The integer type of a BITFIELD operation, such as `i8` or `u63`.
-struct BitField {
+struct BitFieldType {
     let isSigned: Bool
     /// The width in bits: 1 to 64 if signed, 1 to 63 if unsigned.
     let width: Int
@@ -124,7 +127,7 @@ struct BitField {
     var minimumValue: Int64 { isSigned ? -maximumValue - 1 : 0 }
 
     /// Returns true if `base + added` exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
-    func overflows(_ base: Int64, _ added: Int64) -> Bool? {
+    func overflowIsAboveMaximum(base: Int64, adding added: Int64) -> Bool? {
         guard isSigned else {
             let value = UInt64(bitPattern: base)
             let most = UInt64(maximumValue)
@@ -141,24 +144,24 @@ struct BitField {
     }
 
     /// Truncates `number` to the field's width, sign-extending the result if the field is signed.
-    func wrapped(_ number: Int64) -> Int64 {
+    func truncatedToWidth(_ number: Int64) -> Int64 {
         let shift = Int64(64 - width)
         if isSigned { return (number << shift) >> shift }
         return Int64(truncatingIfNeeded: (UInt64(bitPattern: number) << UInt64(shift)) >> UInt64(shift))
     }
 
     /// Reads the field at bit offset `index`. Bits beyond the end of `bytes` read as zero.
-    func value(at index: Int, of bytes: [UInt8]) -> Int64 {
+    func readValue(atBit index: Int, in bytes: [UInt8]) -> Int64 {
         var number: UInt64 = 0
         for bit in index..<index + width {
             let byte = bit >> 3 < bytes.count ? bytes[bit >> 3] : 0
             number = number << 1 | UInt64(byte >> UInt8(7 - bit & 7) & 1)
         }
-        return wrapped(Int64(bitPattern: number))
+        return truncatedToWidth(Int64(bitPattern: number))
     }
 
     /// Writes `number` to the field at bit offset `position`. The field must fit within `bytes`.
-    func set(_ number: Int64, at position: Int, of bytes: inout [UInt8]) {
+    func writeValue(_ number: Int64, atBit position: Int, in bytes: inout [UInt8]) {
         for index in 0..<width {
             let bit = position + index
             let mask: UInt8 = 0x80 >> UInt8(bit & 7)

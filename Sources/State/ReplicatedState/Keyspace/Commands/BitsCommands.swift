@@ -1,33 +1,33 @@
 // Strings as bits: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP (bitops.c). Bit 0 is the highest of the first byte.
 
 extension Keyspace {
-    mutating func setBit() throws(RedisError) {
-        let position = try bitOffset(2)
+    mutating func executeSETBIT() throws(RedisError) {
+        let position = try parseBitOffset(at: 2)
         guard let bit = arguments[3].integer, bit == 0 || bit == 1 else {
             throw RedisError("bit is not an integer or out of range")
         }
         var old: UInt8 = 0
-        try changeBits(upTo: position) { bytes in
-            let mask = Keyspace.mask(position)
+        try modifyBitmap(throughBit: position) { bytes in
+            let mask = Keyspace.maskForBit(at: position)
             old = bytes[position >> 3] & mask == 0 ? 0 : 1
             if bit == 1 { bytes[position >> 3] |= mask } else { bytes[position >> 3] &= ~mask }
             return old == bit ? 0 : 1
         }
-        reply.integer(Int(old))
+        reply.writeInteger(Int(old))
     }
 
-    mutating func getBit() throws(RedisError) {
-        let position = try bitOffset(2)
+    mutating func executeGETBIT() throws(RedisError) {
+        let position = try parseBitOffset(at: 2)
         guard let string = try findStringForRead(arguments[1]), position >> 3 < string.count else {
-            return reply.integer(0)
+            return reply.writeInteger(0)
         }
-        reply.integer(string[position >> 3] & Keyspace.mask(position) == 0 ? 0 : 1)
+        reply.writeInteger(string[position >> 3] & Keyspace.maskForBit(at: position) == 0 ? 0 : 1)
     }
 
-    private static func mask(_ index: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: index & 7) }
+    private static func maskForBit(at index: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: index & 7) }
 
     /// Parses a bit offset. `width` is a field's width, for offsets of the form `#n`, which count fields.
-    func bitOffset(_ index: Int, width: Int64 = 0) throws(RedisError) -> Int {
+    func parseBitOffset(at index: Int, fieldWidth width: Int64 = 0) throws(RedisError) -> Int {
         let refusal = RedisError("bit offset is not an integer or out of range")
         let isField = width > 0 && arguments[index].first == UInt8(ascii: "#")
         let word = isField ? ByteString(Array(arguments[index].bytes.dropFirst())) : arguments[index]
@@ -40,22 +40,22 @@ extension Keyspace {
     /// Extends the string to include bit `last`, and applies `change`. Records a mutation if the string was extended or changed.
     ///
     /// - Parameter change: Modifies the bytes, and returns the number of changes.
-    mutating func changeBits(
-        upTo last: Int, _ change: (inout [UInt8]) -> Int
+    mutating func modifyBitmap(
+        throughBit last: Int, using change: (inout [UInt8]) -> Int
     ) throws(RedisError) {
         let key = arguments[1]
-        let existing = find(key)
+        let existing = findItemIndex(key)
         if let existing, value(at: existing).kind != .string { throw .wrongType }
         let least = last >> 3 + 1
         guard let existing else {
             var bytes = [UInt8](repeating: 0, count: least)
             _ = change(&bytes)
-            add(key, .raw(ByteString(bytes)))
+            addItem(key, .raw(ByteString(bytes)))
             record(.editString(mutationKey(key), ByteString(bytes)))
-            return notify(.string, "setbit", key)
+            return notifyKeyEvent(.string, "setbit", key)
         }
         var count = 0
-        let whole = editString(at: existing, notes: false) { bytes in
+        let whole = editString(at: existing, marksChanged: false) { bytes in
             if bytes.count < least {
                 bytes.append(contentsOf: repeatElement(0, count: least - bytes.count))
                 count += 1
@@ -65,33 +65,35 @@ extension Keyspace {
         guard count > 0 else { return }
         markChanged(at: existing)
         record(.editString(mutationKey(key), whole))
-        notify(.string, "setbit", key)
+        notifyKeyEvent(.string, "setbit", key)
     }
 
     // MARK: BITCOUNT, BITPOS
 
-    mutating func countBits() throws(RedisError) {
-        guard let string = try findStringForRead(arguments[1]) else { return reply.integer(0) }
+    mutating func executeBITCOUNT() throws(RedisError) {
+        guard let string = try findStringForRead(arguments[1]) else { return reply.writeInteger(0) }
         guard arguments.count == 2 || arguments.count == 4 || arguments.count == 5 else { throw .syntax }
         var bits = 0..<string.count * 8
         if arguments.count > 2 {
             let start = try integerArgument(2)
             let end = try integerArgument(3)
-            if start < 0, end < 0, start > end { return reply.integer(0) }
-            let isBits = arguments.count == 5 ? try isBitUnit(4) : false
-            bits = Keyspace.bitRange(start, end, of: string.count, areBits: isBits)
+            if start < 0, end < 0, start > end { return reply.writeInteger(0) }
+            let isBits = arguments.count == 5 ? try parseIsBitUnit(at: 4) : false
+            bits = Keyspace.bitRange(start: start, end: end, byteCount: string.count, offsetsAreBits: isBits)
         }
-        reply.integer(Keyspace.count(bits, of: string.bytes))
+        reply.writeInteger(Keyspace.countSetBits(in: bits, of: string.bytes))
     }
 
-    private func isBitUnit(_ index: Int) throws(RedisError) -> Bool {
+    private func parseIsBitUnit(at index: Int) throws(RedisError) -> Bool {
         if arguments[index].equalsKeyword("bit") { return true }
         guard arguments[index].equalsKeyword("byte") else { throw .syntax }
         return false
     }
 
     /// Converts inclusive byte or bit offsets into a range of bits in a string of `count` bytes. Negative offsets count from the end.
-    private static func bitRange(_ start: Int64, _ end: Int64, of count: Int, areBits: Bool) -> Range<Int> {
+    private static func bitRange(start: Int64, end: Int64, byteCount count: Int, offsetsAreBits areBits: Bool)
+        -> Range<Int>
+    {
         let unit = areBits ? 1 : 8
         let total = Int64(count * 8 / unit)
         let first = max(start < 0 ? start &+ total : start, 0)
@@ -99,7 +101,7 @@ extension Keyspace {
         return first <= last ? Int(first) * unit..<(Int(last) + 1) * unit : 0..<0
     }
 
-    private static func count(_ bits: Range<Int>, of bytes: [UInt8]) -> Int {
+    private static func countSetBits(in bits: Range<Int>, of bytes: [UInt8]) -> Int {
         var sum = 0
         forEachByte(bits, of: bytes) { _, byte, _ in
             sum += byte.nonzeroBitCount
@@ -124,21 +126,21 @@ extension Keyspace {
         }
     }
 
-    mutating func findBit() throws(RedisError) {
+    mutating func executeBITPOS() throws(RedisError) {
         let bit = try integerArgument(2)
         guard bit == 0 || bit == 1 else { throw RedisError("The bit argument must be 1 or 0.") }
         guard let string = try findStringForRead(arguments[1]) else {
-            return reply.integer(bit == 0 ? 0 : -1)
+            return reply.writeInteger(bit == 0 ? 0 : -1)
         }
         guard arguments.count <= 6 else { throw .syntax }
         var bits = 0..<string.count * 8
         if arguments.count > 3 {
             let start = try integerArgument(3)
-            let isBits = arguments.count == 6 ? try isBitUnit(5) : false
+            let isBits = arguments.count == 6 ? try parseIsBitUnit(at: 5) : false
             let end = arguments.count > 4 ? try integerArgument(4) : -1
-            bits = Keyspace.bitRange(start, end, of: string.count, areBits: isBits)
+            bits = Keyspace.bitRange(start: start, end: end, byteCount: string.count, offsetsAreBits: isBits)
         }
-        guard !bits.isEmpty else { return reply.integer(-1) }
+        guard !bits.isEmpty else { return reply.writeInteger(-1) }
         var found: Int?
         Keyspace.forEachByte(bits, of: string.bytes) { index, byte, mask in
             let wanted = bit == 1 ? byte : ~byte & mask
@@ -148,12 +150,12 @@ extension Keyspace {
         }
         // Unless the command has an end offset, the string is treated as followed by zero bits.
         let isOpen = bit == 0 && arguments.count < 5
-        reply.integer(found ?? (isOpen ? string.count * 8 : -1))
+        reply.writeInteger(found ?? (isOpen ? string.count * 8 : -1))
     }
 
     // MARK: BITOP
 
-    mutating func combineBits() throws(RedisError) {
+    mutating func executeBITOP() throws(RedisError) {
         enum Combination { case and, or, xor, not }
         let word = arguments[1]
         let combination: Combination
@@ -189,16 +191,16 @@ extension Keyspace {
         }
         if combination == .not { for index in result.indices { result[index] = ~result[index] } }
         if length > 0 {
-            storeRaw(ByteString(result), under: arguments[2])
-        } else if delete(arguments[2]) {
-            notify(.generic, "del", arguments[2])
+            storeRawString(ByteString(result), under: arguments[2])
+        } else if deleteKey(arguments[2]) {
+            notifyKeyEvent(.generic, "del", arguments[2])
         }
-        reply.integer(length)
+        reply.writeInteger(length)
     }
 
     /// Stores `bytes` like SET, but with the `raw` encoding even if they spell an integer.
-    mutating func storeRaw(_ bytes: ByteString, under key: ByteString) {
-        let index = store(bytes, under: key, at: find(key))
-        replace(at: index, .raw(bytes))
+    mutating func storeRawString(_ bytes: ByteString, under key: ByteString) {
+        let index = storeString(bytes, under: key, at: findItemIndex(key))
+        replaceValue(at: index, .raw(bytes))
     }
 }

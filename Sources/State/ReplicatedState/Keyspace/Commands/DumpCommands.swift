@@ -1,9 +1,9 @@
 // DUMP and RESTORE (cluster.c).
 
 extension Keyspace {
-    mutating func dump() throws(RedisError) {
-        guard let value = findValueForRead(arguments[1]) else { return reply.null() }
-        reply.bulk(DumpPayload.encode(value))
+    mutating func executeDUMP() throws(RedisError) {
+        guard let value = findValueForRead(arguments[1]) else { return reply.writeNull() }
+        reply.writeBulk(DumpPayload.encode(value))
     }
 
     private struct RestoreOptions {
@@ -13,11 +13,11 @@ extension Keyspace {
         var idle: Int64?
     }
 
-    mutating func restore() throws(RedisError) {
+    mutating func executeRESTORE() throws(RedisError) {
         let key = arguments[1]
         let payload = arguments[3]
-        let options = try restoreOptions()
-        if !options.replaces, find(key) != nil {
+        let options = try parseRestoreOptions()
+        if !options.replaces, findItemIndex(key) != nil {
             throw RedisError(coded: "BUSYKEY Target key name already exists.")
         }
         var expiry = try integerArgument(2)
@@ -26,27 +26,27 @@ extension Keyspace {
             throw RedisError("DUMP payload version or checksum are wrong")
         }
         let value: Value
-        do throws(DumpPayload.BadData) {
+        do throws(DumpPayload.MalformedPayload) {
             value = try DumpPayload.decode(payload, hash: hash, limits: settings)
         } catch {
             throw RedisError("Bad data format")
         }
         if case .stream(let stream) = value, !stream.groups.isEmpty { try checkConsumerGroupSupport() }
-        let existed = delete(key)
+        let existed = deleteKey(key)
         if expiry > 0, !options.isAbsolute { expiry = expiry &+ now }
         if expiry != 0, expiry <= now {
-            if existed { notify(.generic, "del", key) }
-            return reply.ok()
+            if existed { notifyKeyEvent(.generic, "del", key) }
+            return reply.writeOK()
         }
-        put(value, under: key, expiry: expiry == 0 ? Item.never : expiry)
-        notify(.generic, "restore", key)
-        if let idle = options.idle, let index = find(key) {
+        insertValue(value, under: key, expiry: expiry == 0 ? Item.never : expiry)
+        notifyKeyEvent(.generic, "restore", key)
+        if let idle = options.idle, let index = findItemIndex(key) {
             databases[selected].items[index].value.lastAccessSecond = max(now / 1000 &- idle, 0)
         }
-        reply.ok()
+        reply.writeOK()
     }
 
-    private func restoreOptions() throws(RedisError) -> RestoreOptions {
+    private func parseRestoreOptions() throws(RedisError) -> RestoreOptions {
         var options = RestoreOptions()
         var isFrequent = false
         var position = 4

@@ -2,8 +2,8 @@
 
 extension Keyspace {
     /// Implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
-    mutating func expire(milliseconds: Bool, absolute: Bool) throws(RedisError) {
-        let conditions = try expiryConditions()
+    mutating func executeEXPIRE(milliseconds: Bool, absolute: Bool) throws(RedisError) {
+        let conditions = try parseExpiryConditions()
         var time = try integerArgument(2)
         if !milliseconds {
             let (product, over) = time.multipliedReportingOverflow(by: 1000)
@@ -16,23 +16,25 @@ extension Keyspace {
             time = sum
         }
         let key = arguments[1]
-        guard let index = find(key) else { return reply.integer(0) }
-        guard conditions.allow(time, over: item(at: index).expiry) else { return reply.integer(0) }
+        guard let index = findItemIndex(key) else { return reply.writeInteger(0) }
+        guard conditions.allowsExpiry(time, replacing: item(at: index).expiry) else {
+            return reply.writeInteger(0)
+        }
         if time <= now {
-            remove(key, at: index, as: .delete(mutationKey(key)))
-            notify(.generic, "del", key)
+            removeItem(key, at: index, recording: .delete(mutationKey(key)))
+            notifyKeyEvent(.generic, "del", key)
         } else {
             setExpiry(key, at: index, time)
             markChanged(at: index)
-            notify(.generic, "expire", key)
+            notifyKeyEvent(.generic, "expire", key)
         }
-        reply.integer(1)
+        reply.writeInteger(1)
     }
 
     private struct ExpiryConditions {
         var (nx, xx, gt, lt) = (false, false, false, false)
 
-        func allow(_ time: Int64, over old: Int64) -> Bool {
+        func allowsExpiry(_ time: Int64, replacing old: Int64) -> Bool {
             let isSet = old != Item.never
             if nx, isSet { return false }
             if xx, !isSet { return false }
@@ -43,7 +45,7 @@ extension Keyspace {
         }
     }
 
-    private func expiryConditions() throws(RedisError) -> ExpiryConditions {
+    private func parseExpiryConditions() throws(RedisError) -> ExpiryConditions {
         var conditions = ExpiryConditions()
         for index in 3..<max(arguments.count, 3) {
             let word = arguments[index]
@@ -69,25 +71,25 @@ extension Keyspace {
     }
 
     /// Implements TTL, PTTL, EXPIRETIME and PEXPIRETIME.
-    mutating func timeToLive(milliseconds: Bool, absolute: Bool) {
-        guard let index = find(arguments[1]) else {
-            notify(.missed, "keymiss", arguments[1])
-            return reply.integer(-2)
+    mutating func executeTTL(milliseconds: Bool, absolute: Bool) {
+        guard let index = findItemIndex(arguments[1]) else {
+            notifyKeyEvent(.missed, "keymiss", arguments[1])
+            return reply.writeInteger(-2)
         }
         let expiry = item(at: index).expiry
-        guard expiry != Item.never else { return reply.integer(-1) }
+        guard expiry != Item.never else { return reply.writeInteger(-1) }
         let time = absolute ? expiry : max(expiry - now, 0)
-        if milliseconds { return reply.integer(time) }
-        reply.integer(absolute ? (time &+ 500) / 1000 : (time &+ 500) / 1000)
+        if milliseconds { return reply.writeInteger(time) }
+        reply.writeInteger(absolute ? (time &+ 500) / 1000 : (time &+ 500) / 1000)
     }
 
-    mutating func persist() {
-        guard let index = find(arguments[1]), item(at: index).expiry != Item.never else {
-            return reply.integer(0)
+    mutating func executePERSIST() {
+        guard let index = findItemIndex(arguments[1]), item(at: index).expiry != Item.never else {
+            return reply.writeInteger(0)
         }
         setExpiry(arguments[1], at: index, Item.never)
         markChanged(at: index)
-        notify(.generic, "persist", arguments[1])
-        reply.integer(1)
+        notifyKeyEvent(.generic, "persist", arguments[1])
+        reply.writeInteger(1)
     }
 }

@@ -6,7 +6,7 @@ extension Keyspace {
         let longitude = try doubleArgument(index)
         let latitude = try doubleArgument(index + 1)
         guard let coordinates = Geohash.Coordinates(longitude, latitude) else {
-            let texts = [longitude, latitude].map { DecimalText.fixedPoint($0, fraction: 6) }
+            let texts = [longitude, latitude].map { DecimalText.formatFixedPoint($0, decimalPlaces: 6) }
             throw RedisError(
                 "invalid longitude,latitude pair ",
                 ByteString(texts[0] + [UInt8(ascii: ",")] + texts[1]))
@@ -48,29 +48,29 @@ extension Keyspace {
         }
         swap(&arguments, &words)
         defer { arguments = words }
-        try addScores()
+        try executeZADD()
     }
 
-    func geoSortedSet(_ index: Int?) throws(RedisError) -> SortedSetObject? {
+    func geoSortedSet(atItemIndex index: Int?) throws(RedisError) -> SortedSetObject? {
         guard let index else { return nil }
         guard case .sorted(let sorted) = value(at: index) else { throw .wrongType }
         return sorted
     }
 
     mutating func replyWithGeoPositions() throws(RedisError) {
-        let sorted = try geoSortedSet(findForRead(arguments[1]))
-        reply.array(arguments.count - 2)
+        let sorted = try geoSortedSet(atItemIndex: findItemIndexForRead(arguments[1]))
+        reply.writeArrayHeader(arguments.count - 2)
         for index in 2..<arguments.count {
             guard let score = sorted?.score(of: arguments[index]) else {
-                reply.nullArray()
+                reply.writeNullArray()
                 continue
             }
-            write(Geohash(score: score).coordinates)
+            writeCoordinates(Geohash(score: score).coordinates)
         }
     }
 
-    mutating func write(_ coordinates: Geohash.Coordinates) {
-        reply.array(2)
+    mutating func writeCoordinates(_ coordinates: Geohash.Coordinates) {
+        reply.writeArrayHeader(2)
         reply.writeHumanReadableDouble(coordinates.longitude)
         reply.writeHumanReadableDouble(coordinates.latitude)
     }
@@ -78,21 +78,21 @@ extension Keyspace {
     mutating func replyWithGeoDistance() throws(RedisError) {
         guard arguments.count <= 5 else { throw .syntax }
         let unit = arguments.count == 5 ? try parseDistanceUnit(4) : 1
-        guard let sorted = try geoSortedSet(findForRead(arguments[1])),
+        guard let sorted = try geoSortedSet(atItemIndex: findItemIndexForRead(arguments[1])),
             let one = sorted.score(of: arguments[2]), let two = sorted.score(of: arguments[3])
-        else { return reply.null() }
+        else { return reply.writeNull() }
         let distance = Geohash(score: one).coordinates.distance(to: Geohash(score: two).coordinates)
-        reply.bulk(ByteString(DecimalText.fixedPoint(distance / unit, fraction: 4)))
+        reply.writeBulk(ByteString(DecimalText.formatFixedPoint(distance / unit, decimalPlaces: 4)))
     }
 
     mutating func replyWithGeohashes() throws(RedisError) {
-        let sorted = try geoSortedSet(findForRead(arguments[1]))
-        reply.array(arguments.count - 2)
+        let sorted = try geoSortedSet(atItemIndex: findItemIndexForRead(arguments[1]))
+        reply.writeArrayHeader(arguments.count - 2)
         for index in 2..<arguments.count {
             if let score = sorted?.score(of: arguments[index]) {
-                reply.bulk(Geohash(score: score).text)
+                reply.writeBulk(Geohash(score: score).text)
             } else {
-                reply.null()
+                reply.writeNull()
             }
         }
     }
@@ -100,8 +100,10 @@ extension Keyspace {
 
 extension DecimalText {
     /// Formats `value` with `fraction` decimal places, like C's `%.*f`.
-    static func fixedPoint(_ value: Double, fraction: Int) -> [UInt8] {
-        if value.sign == .minus { return [UInt8(ascii: "-")] + fixedPoint(-value, fraction: fraction) }
+    static func formatFixedPoint(_ value: Double, decimalPlaces fraction: Int) -> [UInt8] {
+        if value.sign == .minus {
+            return [UInt8(ascii: "-")] + formatFixedPoint(-value, decimalPlaces: fraction)
+        }
         if value.isInfinite { return Array("inf".utf8) }
         guard value != 0, value.isFinite else {
             return Array("0.".utf8) + [UInt8](repeating: 48, count: fraction)
@@ -110,7 +112,7 @@ extension DecimalText {
         let significand =
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
         var digits = ExactDecimal(significand: significand, exponent: exponent)
-        digits.round(toFraction: fraction)
+        digits.round(toFractionDigits: fraction)
         var text = digits.fixedNotation(isNegative: false)
         let point = text.firstIndex(of: UInt8(ascii: "."))
         if point == nil { text.append(UInt8(ascii: ".")) }
@@ -123,7 +125,7 @@ extension RESPWriter {
     /// Writes a number formatted like `%.17Lf` without trailing zeros: a double in RESP3, a bulk string in RESP2.
     mutating func writeHumanReadableDouble(_ value: Double) {
         let text = ExtendedDouble(exactly: value).text
-        guard isRESP3 else { return bulk(text) }
+        guard isRESP3 else { return writeBulk(text) }
         bytes.append(UInt8(ascii: ","))
         bytes += text.bytes + [13, 10]
     }

@@ -40,16 +40,17 @@ extension Keyspace {
 
     mutating func searchGeoMembers(_ form: GeoCommandVariant) throws(RedisError) {
         let source = form.contains(.stores) ? 2 : 1
-        let sorted = try geoSortedSet(findForRead(arguments[source]))
+        let sorted = try geoSortedSet(atItemIndex: findItemIndexForRead(arguments[source]))
         var query = try parseCenterAndRadius(form, sorted)
-        try readOptions(form, sorted, &query)
+        try parseGeoOptions(form, sorted, &query)
         try validateGeoQuery(form, query)
         guard let sorted, let center = query.center, let shape = query.shape else {
-            guard let target = query.target else { return reply.emptyArray() }
-            if delete(target) { notify(.generic, "del", target) }
-            return reply.integer(0)
+            guard let target = query.target else { return reply.writeEmptyArray() }
+            if deleteKey(target) { notifyKeyEvent(.generic, "del", target) }
+            return reply.writeInteger(0)
         }
-        var found = search(sorted, center, shape, atMost: query.isAny ? query.count : nil)
+        var found = findGeoMembers(
+            in: sorted, around: center, within: shape, atMost: query.isAny ? query.count : nil)
         let isDescending = query.isDescending ?? (query.count != nil && !query.isAny ? false : nil)
         if let isDescending {
             found = found.enumerated().sorted { one, two in
@@ -58,9 +59,9 @@ extension Keyspace {
             }.map(\.element)
         }
         if let count = query.count { found = Array(found.prefix(count)) }
-        if let target = query.target { return store(found, form, query, under: target) }
-        reply.array(found.count)
-        for one in found { write(one, query) }
+        if let target = query.target { return storeGeoResults(found, form, query, under: target) }
+        reply.writeArrayHeader(found.count)
+        for one in found { writeGeoResult(one, query) }
     }
 
     /// Parses the centre and radius that precede the options of GEORADIUS and GEORADIUSBYMEMBER. For GEOSEARCH, returns an empty query.
@@ -70,10 +71,10 @@ extension Keyspace {
         var query = GeoQuery()
         if form.contains(.byPlace) {
             query.center = try parseCoordinates(2)
-            try readRadius(4, &query)
+            try parseGeoRadius(4, &query)
         } else if form.contains(.byMember), let sorted {
             query.center = try place(of: arguments[2], in: sorted)
-            try readRadius(3, &query)
+            try parseGeoRadius(3, &query)
         }
         return query
     }
@@ -87,14 +88,14 @@ extension Keyspace {
         return Geohash(score: score).coordinates
     }
 
-    private func readRadius(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
+    private func parseGeoRadius(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
         let radius = try doubleArgument(index, or: RedisError("need numeric radius"))
         guard radius >= 0 else { throw RedisError("radius cannot be negative") }
         query.unit = try parseDistanceUnit(index + 1)
         query.shape = .circle(radius: radius * query.unit)
     }
 
-    private func readBox(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
+    private func parseGeoBox(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
         let width = try doubleArgument(index, or: RedisError("need numeric width"))
         let height = try doubleArgument(index + 1, or: RedisError("need numeric height"))
         guard width >= 0, height >= 0 else { throw RedisError("height or width cannot be negative") }
@@ -104,7 +105,7 @@ extension Keyspace {
 
     // MARK: Options
 
-    private func readOptions(
+    private func parseGeoOptions(
         _ form: GeoCommandVariant, _ sorted: SortedSetObject?, _ query: inout GeoQuery
     ) throws(RedisError) {
         var position = form.contains(.search) ? 2 : form.contains(.byPlace) ? 6 : 5
@@ -131,7 +132,7 @@ extension Keyspace {
                 guard count > 0 else { throw RedisError("COUNT must be > 0") }
                 query.count = Int(count)
             } else if form.contains(.search) {
-                position += try readSearchOption(form, position, left, sorted, &query)
+                position += try parseGeoSearchOption(form, position, left, sorted, &query)
             } else if !form.contains(.readOnly),
                 word.equalsKeyword("store") || word.equalsKeyword("storedist"), left >= 1
             {
@@ -145,7 +146,7 @@ extension Keyspace {
     }
 
     /// Parses the GEOSEARCH option at argument `index`, and returns the number of values that it consumed after its keyword.
-    private func readSearchOption(
+    private func parseGeoSearchOption(
         _ form: GeoCommandVariant, _ index: Int, _ left: Int, _ sorted: SortedSetObject?,
         _ query: inout GeoQuery
     ) throws(RedisError) -> Int {
@@ -162,13 +163,13 @@ extension Keyspace {
             return 2
         }
         if word.equalsKeyword("byradius"), left >= 2, !query.hasShape || query.isByRadius {
-            try readRadius(index + 1, &query)
+            try parseGeoRadius(index + 1, &query)
             query.hasShape = true
             query.isByRadius = true
             return 2
         }
         if word.equalsKeyword("bybox"), left >= 3, !query.isByRadius {
-            try readBox(index + 1, &query)
+            try parseGeoBox(index + 1, &query)
             query.hasShape = true
             return 3
         }
@@ -193,8 +194,9 @@ extension Keyspace {
 
     // MARK: Results
 
-    private func search(
-        _ sorted: SortedSetObject, _ center: Geohash.Coordinates, _ shape: GeoShape, atMost count: Int?
+    private func findGeoMembers(
+        in sorted: SortedSetObject, around center: Geohash.Coordinates, within shape: GeoShape,
+        atMost count: Int?
     ) -> [GeoResult] {
         var found: [GeoResult] = []
         for range in center.scoreRanges(of: shape) {
@@ -214,19 +216,20 @@ extension Keyspace {
         return found
     }
 
-    private mutating func write(_ one: GeoResult, _ query: GeoQuery) {
-        if query.extraReplyFieldCount > 0 { reply.array(query.extraReplyFieldCount + 1) }
-        reply.bulk(one.member)
+    private mutating func writeGeoResult(_ one: GeoResult, _ query: GeoQuery) {
+        if query.extraReplyFieldCount > 0 { reply.writeArrayHeader(query.extraReplyFieldCount + 1) }
+        reply.writeBulk(one.member)
         if query.tellsDistance {
-            reply.bulk(ByteString(DecimalText.fixedPoint(one.distance / query.unit, fraction: 4)))
+            reply.writeBulk(
+                ByteString(DecimalText.formatFixedPoint(one.distance / query.unit, decimalPlaces: 4)))
         }
         if query.tellsHash {
-            reply.integer(Int(clamping: Int64(exactly: one.score.rounded(.towardZero)) ?? 0))
+            reply.writeInteger(Int(clamping: Int64(exactly: one.score.rounded(.towardZero)) ?? 0))
         }
-        if query.tellsPlace { write(one.coordinates) }
+        if query.tellsPlace { writeCoordinates(one.coordinates) }
     }
 
-    private mutating func store(
+    private mutating func storeGeoResults(
         _ found: [GeoResult], _ form: GeoCommandVariant, _ query: GeoQuery, under target: ByteString
     ) {
         let sorted = SortedSetObject(hash: hash)
@@ -234,9 +237,9 @@ extension Keyspace {
             let score = query.storesDistance ? one.distance / query.unit : one.score
             sorted.set(one.member, score, limits: settings)
         }
-        if storeResult(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
-            notify(.sorted, form.contains(.search) ? "geosearchstore" : "georadiusstore", target)
+        if storeResultOrDeleteKey(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
+            notifyKeyEvent(.sorted, form.contains(.search) ? "geosearchstore" : "georadiusstore", target)
         }
-        reply.integer(found.count)
+        reply.writeInteger(found.count)
     }
 }

@@ -7,7 +7,7 @@ extension Keyspace {
 
     /// Looks up the hash stored at `key` for a read command. Returns nil if the key doesn't exist.
     private mutating func findHashForRead(_ key: ByteString) throws(RedisError) -> HashObject? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
         return object
     }
@@ -15,7 +15,7 @@ extension Keyspace {
     private mutating func findHashForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: HashObject)? {
-        guard let index = find(key) else { return nil }
+        guard let index = findItemIndex(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
     }
@@ -25,12 +25,12 @@ extension Keyspace {
     ) throws(RedisError) -> (index: Int, object: HashObject) {
         if let found = try findHashForWrite(key) { return found }
         let object = HashObject(hash: hash)
-        return (add(key, .hash(object)), object)
+        return (addItem(key, .hash(object)), object)
     }
 
     // MARK: Writing
 
-    mutating func setFields(repliesOK: Bool) throws(RedisError) {
+    mutating func setHashFields(repliesOK: Bool) throws(RedisError) {
         guard arguments.count % 2 == 0 else { throw .wrongArgumentCount(commandName) }
         let key = arguments[1]
         let (index, object) = try findOrCreateHash(key)
@@ -42,39 +42,39 @@ extension Keyspace {
             record(.setField(mutationKey(key), field: field, value))
         }
         markChanged(at: index)
-        notify(.hash, "hset", key)
-        if repliesOK { reply.ok() } else { reply.integer(new) }
+        notifyKeyEvent(.hash, "hset", key)
+        if repliesOK { reply.writeOK() } else { reply.writeInteger(new) }
     }
 
-    mutating func setFieldIfAbsent() throws(RedisError) {
+    mutating func setHashFieldIfAbsent() throws(RedisError) {
         let key = arguments[1]
         let field = arguments[2]
         let value = arguments[3]
         let (index, object) = try findOrCreateHash(key)
-        guard object.table.index(of: field) == nil else { return reply.integer(0) }
+        guard object.table.index(of: field) == nil else { return reply.writeInteger(0) }
         object.set(field, value, limits: settings)
         record(.setField(mutationKey(key), field: field, value))
         markChanged(at: index)
-        notify(.hash, "hset", key)
-        reply.integer(1)
+        notifyKeyEvent(.hash, "hset", key)
+        reply.writeInteger(1)
     }
 
-    mutating func deleteFields() throws(RedisError) {
+    mutating func deleteHashFields() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try findHashForWrite(key) else { return reply.integer(0) }
+        guard let (index, object) = try findHashForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
             record(.removeField(mutationKey(key), field: arguments[index]))
             count += 1
         }
         if count > 0 {
-            notify(.hash, "hdel", key)
+            notifyKeyEvent(.hash, "hdel", key)
             finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
-    mutating func incrementField() throws(RedisError) {
+    mutating func executeHINCRBY() throws(RedisError) {
         let amount = try integerArgument(3)
         let key = arguments[1]
         let field = arguments[2]
@@ -90,11 +90,11 @@ extension Keyspace {
         object.set(field, ByteString(DecimalText.bytes(of: sum)), limits: settings)
         record(.addToField(mutationKey(key), field: field, amount))
         markChanged(at: index)
-        notify(.hash, "hincrby", key)
-        reply.integer(sum)
+        notifyKeyEvent(.hash, "hincrby", key)
+        reply.writeInteger(sum)
     }
 
-    mutating func incrementFieldByFloat() throws(RedisError) {
+    mutating func executeHINCRBYFLOAT() throws(RedisError) {
         guard let amount = ExtendedDouble(arguments[3]) else { throw .notFloat }
         guard amount.isFinite else { throw RedisError("value is NaN or Infinity") }
         let key = arguments[1]
@@ -111,73 +111,79 @@ extension Keyspace {
         object.set(field, sum.text, limits: settings)
         record(.setField(mutationKey(key), field: field, sum.text))
         markChanged(at: index)
-        notify(.hash, "hincrbyfloat", key)
-        reply.bulk(sum.text)
+        notifyKeyEvent(.hash, "hincrbyfloat", key)
+        reply.writeBulk(sum.text)
     }
 
     // MARK: Reading
 
-    mutating func getField() throws(RedisError) {
-        guard let value = try findHashForRead(arguments[1])?.table[arguments[2]] else { return reply.null() }
-        reply.bulk(value)
+    mutating func executeHGET() throws(RedisError) {
+        guard let value = try findHashForRead(arguments[1])?.table[arguments[2]] else {
+            return reply.writeNull()
+        }
+        reply.writeBulk(value)
     }
 
-    mutating func getFields() throws(RedisError) {
+    mutating func executeHMGET() throws(RedisError) {
         let object = try findHashForRead(arguments[1])
-        reply.array(arguments.count - 2)
+        reply.writeArrayHeader(arguments.count - 2)
         for index in 2..<arguments.count {
-            if let value = object?.table[arguments[index]] { reply.bulk(value) } else { reply.null() }
+            if let value = object?.table[arguments[index]] {
+                reply.writeBulk(value)
+            } else {
+                reply.writeNull()
+            }
         }
     }
 
-    mutating func replyWithAllFields(names: Bool, values: Bool) throws(RedisError) {
+    mutating func replyWithAllHashFields(names: Bool, values: Bool) throws(RedisError) {
         guard let table = try findHashForRead(arguments[1])?.table else {
-            return names && values ? reply.map(0) : reply.emptyArray()
+            return names && values ? reply.writeMapHeader(0) : reply.writeEmptyArray()
         }
-        if names && values { reply.map(table.count) } else { reply.array(table.count) }
+        if names && values { reply.writeMapHeader(table.count) } else { reply.writeArrayHeader(table.count) }
         for index in 0..<table.count {
-            if names { reply.bulk(table[index].key) }
-            if values { reply.bulk(table[index].value) }
+            if names { reply.writeBulk(table[index].key) }
+            if values { reply.writeBulk(table[index].value) }
         }
     }
 
-    mutating func countFields() throws(RedisError) {
-        reply.integer(try findHashForRead(arguments[1])?.table.count ?? 0)
+    mutating func executeHLEN() throws(RedisError) {
+        reply.writeInteger(try findHashForRead(arguments[1])?.table.count ?? 0)
     }
 
     mutating func replyWhetherFieldExists() throws(RedisError) {
         let has = try findHashForRead(arguments[1])?.table.index(of: arguments[2]) != nil
-        reply.integer(has ? 1 : 0)
+        reply.writeInteger(has ? 1 : 0)
     }
 
-    mutating func fieldLength() throws(RedisError) {
-        reply.integer(try findHashForRead(arguments[1])?.table[arguments[2]]?.count ?? 0)
+    mutating func executeHSTRLEN() throws(RedisError) {
+        reply.writeInteger(try findHashForRead(arguments[1])?.table[arguments[2]]?.count ?? 0)
     }
 
     mutating func replyWithRandomFields() throws(RedisError) {
         guard arguments.count > 2 else {
-            guard let table = try findHashForRead(arguments[1])?.table else { return reply.null() }
-            return reply.bulk(table[dice.nextInt(table.count)].key)
+            guard let table = try findHashForRead(arguments[1])?.table else { return reply.writeNull() }
+            return reply.writeBulk(table[dice.nextInt(below: table.count)].key)
         }
-        let (count, withValues) = try sampleCount(option: "withvalues")
-        guard let table = try findHashForRead(arguments[1])?.table else { return reply.emptyArray() }
-        let sample = randomIndices(count, of: table.count)
+        let (count, withValues) = try parseSampleArguments(option: "withvalues")
+        guard let table = try findHashForRead(arguments[1])?.table else { return reply.writeEmptyArray() }
+        let sample = randomIndices(count, below: table.count)
         if withValues, reply.isRESP3 {
-            reply.array(sample.count)
+            reply.writeArrayHeader(sample.count)
         } else {
-            reply.array(withValues ? sample.count * 2 : sample.count)
+            reply.writeArrayHeader(withValues ? sample.count * 2 : sample.count)
         }
         for index in sample {
-            if withValues, reply.isRESP3 { reply.array(2) }
-            reply.bulk(table[index].key)
-            if withValues { reply.bulk(table[index].value) }
+            if withValues, reply.isRESP3 { reply.writeArrayHeader(2) }
+            reply.writeBulk(table[index].key)
+            if withValues { reply.writeBulk(table[index].value) }
         }
     }
 
     // MARK: Random sampling
 
     /// Parses the count of HRANDFIELD or ZRANDMEMBER, and whether `option` (WITHVALUES or WITHSCORES) follows it.
-    func sampleCount(option: StaticString) throws(RedisError) -> (Int, Bool) {
+    func parseSampleArguments(option: StaticString) throws(RedisError) -> (Int, Bool) {
         let count = try integerArgument(2, in: -Int64.max...Int64.max)
         guard arguments.count <= 4, arguments.count < 4 || arguments[3].equalsKeyword(option) else {
             throw .syntax
@@ -198,16 +204,16 @@ extension Keyspace {
     }
 
     /// Returns random indices below `total`: up to `count` distinct ones, or `-count` with repetition if `count` is negative.
-    mutating func randomIndices(_ count: Int, of total: Int) -> [Int] {
+    mutating func randomIndices(_ count: Int, below total: Int) -> [Int] {
         guard total > 0 else { return [] }
-        if count < 0 { return (0..<(0 - count)).map { _ in dice.nextInt(total) } }
+        if count < 0 { return (0..<(0 - count)).map { _ in dice.nextInt(below: total) } }
         if count >= total { return Array(0..<total) }
         // Floyd's algorithm, which picks a small uniform sample without listing all indices.
         if count < total / 4 {
             var seen = Set<Int>()
             var chosen: [Int] = []
             for last in (total - count)..<total {
-                let index = dice.nextInt(last + 1)
+                let index = dice.nextInt(below: last + 1)
                 let fresh = seen.insert(index).inserted ? index : last
                 if fresh == last { seen.insert(last) }
                 chosen.append(fresh)
@@ -215,7 +221,7 @@ extension Keyspace {
             return chosen
         }
         var all = Array(0..<total)
-        for index in 0..<count { all.swapAt(index, index + dice.nextInt(total - index)) }
+        for index in 0..<count { all.swapAt(index, index + dice.nextInt(below: total - index)) }
         return Array(all[..<count])
     }
 }

@@ -5,38 +5,38 @@ import Primitives
 extension Keyspace {
     mutating func deleteKeys() {
         var count = 0
-        for index in 1..<arguments.count where delete(arguments[index]) {
+        for index in 1..<arguments.count where deleteKey(arguments[index]) {
             count += 1
-            notify(.generic, "del", arguments[index])
+            notifyKeyEvent(.generic, "del", arguments[index])
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
     mutating func countExistingKeys() {
         var count = 0
         for index in 1..<arguments.count {
-            guard find(arguments[index]) != nil else {
-                notify(.missed, "keymiss", arguments[index])
+            guard findItemIndex(arguments[index]) != nil else {
+                notifyKeyEvent(.missed, "keymiss", arguments[index])
                 continue
             }
             count += 1
             statistics.hits &+= 1
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
     mutating func touchKeys() {
         var count = 0
-        for index in 1..<arguments.count where findForRead(arguments[index]) != nil { count += 1 }
-        reply.integer(count)
+        for index in 1..<arguments.count where findItemIndexForRead(arguments[index]) != nil { count += 1 }
+        reply.writeInteger(count)
     }
 
     mutating func replyWithKeyType() {
-        guard let index = find(arguments[1]) else {
-            notify(.missed, "keymiss", arguments[1])
-            return reply.simple("none")
+        guard let index = findItemIndex(arguments[1]) else {
+            notifyKeyEvent(.missed, "keymiss", arguments[1])
+            return reply.writeSimpleString("none")
         }
-        reply.simple(value(at: index).kind.name)
+        reply.writeSimpleString(value(at: index).kind.name)
     }
 
     mutating func replyWithMatchingKeys() {
@@ -48,45 +48,47 @@ extension Keyspace {
             let isLive = item.value.expiry == Item.never || item.value.expiry >= ends
             if isLive, pattern.matchesEverything || pattern.matches(item.key) { found.append(item.key) }
         }
-        reply.array(found.count)
-        for key in found { reply.bulk(key) }
+        reply.writeArrayHeader(found.count)
+        for key in found { reply.writeBulk(key) }
     }
 
     mutating func replyWithRandomKey() {
         while databases[selected].items.count > 0 {
-            let index = dice.nextInt(databases[selected].items.count)
+            let index = dice.nextInt(below: databases[selected].items.count)
             let key = databases[selected].items[index].key
-            if find(key) != nil { return reply.bulk(key) }
+            if findItemIndex(key) != nil { return reply.writeBulk(key) }
         }
-        reply.null()
+        reply.writeNull()
     }
 
-    mutating func rename(onlyNew: Bool) throws(RedisError) {
+    mutating func renameKey(onlyNew: Bool) throws(RedisError) {
         let source = arguments[1]
         let target = arguments[2]
-        guard find(source) != nil else { throw .noKey }
-        if source == target { return onlyNew ? reply.integer(0) : reply.ok() }
-        if find(target) != nil {
-            if onlyNew { return reply.integer(0) }
-            delete(target)
+        guard findItemIndex(source) != nil else { throw .noKey }
+        if source == target { return onlyNew ? reply.writeInteger(0) : reply.writeOK() }
+        if findItemIndex(target) != nil {
+            if onlyNew { return reply.writeInteger(0) }
+            deleteKey(target)
         }
-        guard let position = find(source) else { throw .noKey }
-        move(source, at: position, to: target, in: selected)
-        notify(.generic, "rename_from", source)
-        notify(.generic, "rename_to", target)
-        if onlyNew { reply.integer(1) } else { reply.ok() }
+        guard let position = findItemIndex(source) else { throw .noKey }
+        moveKey(source, at: position, to: target, inDatabase: selected)
+        notifyKeyEvent(.generic, "rename_from", source)
+        notifyKeyEvent(.generic, "rename_to", target)
+        if onlyNew { reply.writeInteger(1) } else { reply.writeOK() }
     }
 
     /// Moves the value and expiry of `source` to `target`, which must not exist.
-    private mutating func move(_ source: ByteString, at index: Int, to target: ByteString, in database: Int) {
+    private mutating func moveKey(
+        _ source: ByteString, at index: Int, to target: ByteString, inDatabase database: Int
+    ) {
         let home = selected
         let expiry = item(at: index).expiry
         let name = mutationKey(source)
         // A large value is recorded as a copy of its source, which is deleted afterwards.
         let isCopied = shouldRecordAsLargeChange(value(at: index).storedElementCount)
-        let value = remove(source, at: index, as: isCopied ? nil : .delete(name))
+        let value = removeItem(source, at: index, recording: isCopied ? nil : .delete(name))
         selected = database
-        put(value, under: target, expiry: expiry, from: name)
+        insertValue(value, under: target, expiry: expiry, from: name)
         selected = home
         if isCopied { record(.delete(name)) }
     }
@@ -94,11 +96,11 @@ extension Keyspace {
     /// Adds a complete value under a key that must not exist, and records the mutations that create it.
     ///
     /// - Parameter source: the key that the value was copied or moved from, in the form used in mutations.
-    mutating func put(
+    mutating func insertValue(
         _ value: Value, under key: ByteString, expiry: Int64, isNew: Bool = true,
         from source: ByteString? = nil
     ) {
-        let index = add(key, value, isNew: isNew)
+        let index = addItem(key, value, isNew: isNew)
         if let source, shouldRecordAsLargeChange(value.storedElementCount) {
             recordCopy(of: value, from: source, to: mutationKey(key))
         } else if isRecording {
@@ -129,13 +131,14 @@ extension Keyspace {
         case .stream(let stream):
             for index in 0..<stream.count {
                 record(
-                    .setEntry(key, id: stream[index].id.bytes, StreamEntryCoding.packed(stream[index].words)))
+                    .setEntry(
+                        key, id: stream[index].id.bytes, StreamEntryCoding.encodeFields(stream[index].words)))
             }
             for mutation in stream.metadataMutations(of: key) { record(mutation) }
         }
     }
 
-    mutating func copy() throws(RedisError) {
+    mutating func executeCOPY() throws(RedisError) {
         let source = arguments[1]
         let target = arguments[2]
         let home = selected
@@ -154,46 +157,47 @@ extension Keyspace {
             position += 1
         }
         if database == home, source == target { throw .sameObject }
-        guard let index = findForRead(source) else { return reply.integer(0) }
+        guard let index = findItemIndexForRead(source) else { return reply.writeInteger(0) }
         let value = value(at: index)
         let expiry = item(at: index).expiry
         selected = database
         defer { selected = home }
-        if find(target) != nil {
-            guard replaces else { return reply.integer(0) }
-            delete(target)
+        if findItemIndex(target) != nil {
+            guard replaces else { return reply.writeInteger(0) }
+            deleteKey(target)
         }
-        put(value.copied(), under: target, expiry: expiry, from: Keyspace.mutationKey(source, in: home))
-        notify(.generic, "copy_to", target)
-        reply.integer(1)
+        insertValue(
+            value.copied(), under: target, expiry: expiry, from: Keyspace.mutationKey(source, in: home))
+        notifyKeyEvent(.generic, "copy_to", target)
+        reply.writeInteger(1)
     }
 
-    mutating func move() throws(RedisError) {
+    mutating func executeMOVE() throws(RedisError) {
         let key = arguments[1]
         let home = selected
         let database = try self.databaseArgument(2)
         if database == home { throw .sameObject }
-        guard let index = find(key) else { return reply.integer(0) }
+        guard let index = findItemIndex(key) else { return reply.writeInteger(0) }
         selected = database
-        let isTaken = find(key) != nil
+        let isTaken = findItemIndex(key) != nil
         selected = home
-        if isTaken { return reply.integer(0) }
-        move(key, at: index, to: key, in: database)
-        notify(.generic, "move_from", key)
+        if isTaken { return reply.writeInteger(0) }
+        moveKey(key, at: index, to: key, inDatabase: database)
+        notifyKeyEvent(.generic, "move_from", key)
         selected = database
-        notify(.generic, "move_to", key)
+        notifyKeyEvent(.generic, "move_to", key)
         selected = home
-        reply.integer(1)
+        reply.writeInteger(1)
     }
 
-    mutating func runObjectCommand() throws(RedisError) {
-        guard let index = find(arguments[2]) else { return reply.null() }
+    mutating func executeOBJECT() throws(RedisError) {
+        guard let index = findItemIndex(arguments[2]) else { return reply.writeNull() }
         if arguments[1].equalsKeyword("encoding") {
-            reply.bulk(value(at: index).encoding)
+            reply.writeBulk(value(at: index).encoding)
         } else if arguments[1].equalsKeyword("refcount") {
-            reply.integer(1)
+            reply.writeInteger(1)
         } else if arguments[1].equalsKeyword("idletime") {
-            reply.integer(max(now / 1000 - item(at: index).lastAccessSecond, 0))
+            reply.writeInteger(max(now / 1000 - item(at: index).lastAccessSecond, 0))
         } else {
             throw RedisError(
                 "An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
@@ -203,38 +207,38 @@ extension Keyspace {
     }
 
     /// Implements MEMORY USAGE: replies with the key's contribution to the keyspace's memory footprint.
-    mutating func memoryUsage() throws(RedisError) {
+    mutating func replyWithMemoryUsage() throws(RedisError) {
         if arguments.count > 3 {
             guard arguments.count == 5, arguments[3].equalsKeyword("samples") else { throw .syntax }
             guard try integerArgument(4) >= 0 else { throw .syntax }
         }
-        guard let index = find(arguments[2]) else { return reply.null() }
-        reply.integer(item(at: index).footprint)
+        guard let index = findItemIndex(arguments[2]) else { return reply.writeNull() }
+        reply.writeInteger(item(at: index).footprint)
     }
 
     // MARK: Whole databases
 
-    mutating func databaseSize() { reply.integer(databases[selected].items.count) }
+    mutating func replyWithDatabaseSize() { reply.writeInteger(databases[selected].items.count) }
 
-    mutating func flush(all: Bool) throws(RedisError) {
+    mutating func flushDatabases(all: Bool) throws(RedisError) {
         guard arguments.count == 1 || arguments.count == 2 && Keyspace.isFlushMode(arguments[1]) else {
             throw .syntax
         }
         if all {
-            recordDeletionOfAll()
+            recordDeletionOfAllKeys()
             let home = selected
-            deleteEverything()
+            clearAllDatabases()
             selected = home
         } else {
             let others = databases.indices.contains { $0 != selected && !databases[$0].items.isEmpty }
             if !others {
-                recordDeletionOfAll()
+                recordDeletionOfAllKeys()
             } else if isRecording {
                 recordFlush(of: selected)
             }
             clearSelectedDatabase()
         }
-        reply.ok()
+        reply.writeOK()
     }
 
     /// Records the deletion of every key of one database. Call this before deleting the keys.
@@ -244,7 +248,7 @@ extension Keyspace {
             items.entries.map { .delete(Keyspace.mutationKey($0.key, in: database)) }
         }
         if shouldRecordAsLargeChange(items.count) {
-            record(change, elements: items.count)
+            recordLargeChange(change, elements: items.count)
         } else {
             for mutation in change.mutations() { record(mutation) }
         }
@@ -265,7 +269,7 @@ extension Keyspace {
             throw .badDatabase
         }
         if first != second { swapDatabaseContents(Int(first), Int(second)) }
-        reply.ok()
+        reply.writeOK()
     }
 
     private mutating func swapDatabaseContents(_ a: Int, _ b: Int) {

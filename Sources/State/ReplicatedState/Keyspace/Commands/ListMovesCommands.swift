@@ -9,24 +9,24 @@ extension Keyspace {
 
     // MARK: Moving
 
-    mutating func moveElement() throws(RedisError) {
+    mutating func executeLMOVE() throws(RedisError) {
         let from = try parseListEnd(3)
         let to = try parseListEnd(4)
-        try moveElement(from: from, to: to)
+        try moveListElement(from: from, to: to)
     }
 
-    mutating func moveElement(from: ListEnd, to: ListEnd) throws(RedisError) {
-        guard try findListForWrite(arguments[1]) != nil else { return reply.null() }
-        try move(arguments[1], from, to: arguments[2], to)
+    mutating func moveListElement(from: ListEnd, to: ListEnd) throws(RedisError) {
+        guard try findListForWrite(arguments[1]) != nil else { return reply.writeNull() }
+        try transferListElement(arguments[1], from, to: arguments[2], to)
     }
 
     /// Moves one element from the list `source`, which must exist, to `destination`, and replies with the element.
-    private mutating func move(
+    private mutating func transferListElement(
         _ source: ByteString, _ from: ListEnd, to destination: ByteString, _ to: ListEnd
     ) throws(RedisError) {
         // Look up the destination first: that removes it if it has expired, which shifts indices.
         _ = try findListForWrite(destination)
-        guard let (index, object) = try findListForWrite(source) else { return reply.null() }
+        guard let (index, object) = try findListForWrite(source) else { return reply.writeNull() }
         if source == destination {
             // Rotate in place, so that the key is never deleted as empty and retains its expiry.
             let last = object.ring.count - 1
@@ -40,52 +40,52 @@ extension Keyspace {
             markKeyReady(source)
             notifyPush(source, to)
             notifyPop(source, from)
-            return reply.bulk(element)
+            return reply.writeBulk(element)
         }
         let element = popKeepingEmptyList(source, object, from)
-        try push(element, to: destination, to)
+        try pushListElement(element, to: destination, to)
         notifyPop(source, from)
         if let index = databases[selected].items.index(of: source) {
             finishCollectionChange(source, at: index, isEmpty: object.ring.isEmpty)
         }
-        reply.bulk(element)
+        reply.writeBulk(element)
     }
 
-    mutating func blockingMove(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
-        if try findListForWrite(arguments[1]) != nil { return try moveElement(from: from, to: to) }
-        guard mayWait else { return reply.null() }
+    mutating func moveListElementOrBlock(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
+        if try findListForWrite(arguments[1]) != nil { return try moveListElement(from: from, to: to) }
+        guard mayWait else { return reply.writeNull() }
         wait = BlockingCondition(
             keys: [arguments[1]], purpose: .move(from: from, to: to, destination: arguments[2]),
             timeout: timeout)
     }
 
-    mutating func blockingMove() throws(RedisError) {
+    mutating func executeBLMOVE() throws(RedisError) {
         let from = try parseListEnd(3)
         let to = try parseListEnd(4)
-        try blockingMove(from: from, to: to, timeout: try timeoutArgument(5))
+        try moveListElementOrBlock(from: from, to: to, timeout: try timeoutArgument(5))
     }
 
-    mutating func blockingPopRightPushLeft() throws(RedisError) {
-        try blockingMove(from: .right, to: .left, timeout: try timeoutArgument(3))
+    mutating func executeBRPOPLPUSH() throws(RedisError) {
+        try moveListElementOrBlock(from: .right, to: .left, timeout: try timeoutArgument(3))
     }
 
     // MARK: Popping from the first non-empty list
 
-    mutating func blockingPop(_ end: ListEnd) throws(RedisError) {
+    mutating func popListElementOrBlock(from end: ListEnd) throws(RedisError) {
         let timeout = try timeoutArgument(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
             guard let (index, object) = try findListForWrite(key) else { continue }
-            reply.array(2)
-            reply.bulk(key)
-            return reply.bulk(pop(key, at: index, object, end))
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            return reply.writeBulk(popListElement(key, at: index, object, end))
         }
-        guard mayWait else { return reply.nullArray() }
+        guard mayWait else { return reply.writeNullArray() }
         wait = BlockingCondition(keys: keys, purpose: .pop(from: end), timeout: timeout)
     }
 
     /// Implements LMPOP and BLMPOP. `first` is the index of the `numkeys` argument, which is 2 for BLMPOP.
-    mutating func popFromFirstNonEmptyList(countAt first: Int) throws(RedisError) {
+    mutating func popFromFirstNonEmptyList(keyCountAt first: Int) throws(RedisError) {
         let number = try countArgument(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
         let end = try parseListEnd(first + number + 1)
@@ -94,11 +94,11 @@ extension Keyspace {
         let keys = Array(arguments[first + 1...first + number])
         for key in keys {
             guard let (index, object) = try findListForWrite(key) else { continue }
-            reply.array(2)
-            reply.bulk(key)
-            return popMany(key, at: index, object, end, wanted)
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            return popListElementsAndReply(key, at: index, object, end, wanted)
         }
-        guard first == 2, mayWait else { return reply.nullArray() }
+        guard first == 2, mayWait else { return reply.writeNullArray() }
         wait = BlockingCondition(keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
     }
 
@@ -114,33 +114,35 @@ extension Keyspace {
     // MARK: Serving blocked clients
 
     /// Serves a blocked command from `key`, and writes the reply. Returns false if the key has nothing for it yet.
-    mutating func serveBlockedCommand(_ purpose: BlockingCondition.Purpose, from key: ByteString) -> Bool {
+    mutating func serveBlockedCommand(_ purpose: BlockingCondition.BlockedCommandKind, from key: ByteString)
+        -> Bool
+    {
         if case .readGroup(let read) = purpose { return serveBlockedRead(read, from: key) }
-        guard let index = find(key) else { return false }
+        guard let index = findItemIndex(key) else { return false }
         switch (purpose, value(at: index)) {
         case (.pop(let end), .list(let object)):
-            reply.array(2)
-            reply.bulk(key)
-            reply.bulk(pop(key, at: index, object, end))
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            reply.writeBulk(popListElement(key, at: index, object, end))
         case (.popMany(let end, let count), .list(let object)):
-            reply.array(2)
-            reply.bulk(key)
-            popMany(key, at: index, object, end, count)
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            popListElementsAndReply(key, at: index, object, end, count)
         case (.move(let from, let to, let destination), .list):
             do {
-                try move(key, from, to: destination, to)
+                try transferListElement(key, from, to: destination, to)
             } catch {
-                reply.error(error.text)
+                reply.writeError(error.text)
             }
         case (.popScore(let highest), .sorted(let object)):
-            reply.array(3)
-            reply.bulk(key)
-            popScores(key, at: index, object, highest: highest, count: 1, nested: false)
+            reply.writeArrayHeader(3)
+            reply.writeBulk(key)
+            popScoredMembers(key, at: index, object, highest: highest, count: 1, nested: false)
         case (.popScores(let highest, let count), .sorted(let object)):
-            reply.array(2)
-            reply.bulk(key)
-            reply.array(min(count, object.count))
-            popScores(key, at: index, object, highest: highest, count: count, nested: true)
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            reply.writeArrayHeader(min(count, object.count))
+            popScoredMembers(key, at: index, object, highest: highest, count: count, nested: true)
         case (.read(let after, let count), .stream(let object)):
             return serveBlockedRead(object, of: key, after: after[key] ?? .least, count: count)
         default: return false

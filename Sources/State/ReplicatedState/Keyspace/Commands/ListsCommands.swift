@@ -2,7 +2,7 @@
 
 extension Keyspace {
     private mutating func findListForRead(_ key: ByteString) throws(RedisError) -> ListObject? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard case .list(let object) = value(at: index) else { throw .wrongType }
         return object
     }
@@ -10,20 +10,20 @@ extension Keyspace {
     mutating func findListForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: ListObject)? {
-        guard let index = find(key) else { return nil }
+        guard let index = findItemIndex(key) else { return nil }
         guard case .list(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
     }
 
     // MARK: Pushing and popping
 
-    mutating func push(_ end: ListEnd, onlyExisting: Bool) throws(RedisError) {
+    mutating func pushListArguments(to end: ListEnd, onlyExisting: Bool) throws(RedisError) {
         let key = arguments[1]
         var found = try findListForWrite(key)
         if found == nil {
-            if onlyExisting { return reply.integer(0) }
+            if onlyExisting { return reply.writeInteger(0) }
             let object = ListObject()
-            found = (add(key, .list(object)), object)
+            found = (addItem(key, .list(object)), object)
         }
         guard let (index, object) = found else { return }
         let first = object.ring.count
@@ -46,15 +46,17 @@ extension Keyspace {
         markChanged(at: index)
         markKeyReady(key)
         notifyPush(key, end)
-        reply.integer(object.ring.count)
+        reply.writeInteger(object.ring.count)
     }
 
     /// Pushes one element, creating the list if it doesn't exist.
-    mutating func push(_ element: ByteString, to key: ByteString, _ end: ListEnd) throws(RedisError) {
+    mutating func pushListElement(_ element: ByteString, to key: ByteString, _ end: ListEnd)
+        throws(RedisError)
+    {
         var found = try findListForWrite(key)
         if found == nil {
             let object = ListObject()
-            found = (add(key, .list(object)), object)
+            found = (addItem(key, .list(object)), object)
         }
         guard let (index, object) = found else { return }
         record(.insertElements(mutationKey(key), index: end == .left ? 0 : object.ring.count, [element]))
@@ -65,15 +67,17 @@ extension Keyspace {
     }
 
     mutating func notifyPush(_ key: ByteString, _ end: ListEnd) {
-        notify(.list, end == .left ? "lpush" : "rpush", key)
+        notifyKeyEvent(.list, end == .left ? "lpush" : "rpush", key)
     }
 
     mutating func notifyPop(_ key: ByteString, _ end: ListEnd) {
-        notify(.list, end == .left ? "lpop" : "rpop", key)
+        notifyKeyEvent(.list, end == .left ? "lpop" : "rpop", key)
     }
 
     /// Pops one element from a non-empty list, and deletes the key if the list becomes empty.
-    mutating func pop(_ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd) -> ByteString {
+    mutating func popListElement(_ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd)
+        -> ByteString
+    {
         let element = popKeepingEmptyList(key, object, end)
         notifyPop(key, end)
         finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
@@ -88,42 +92,42 @@ extension Keyspace {
     }
 
     /// Pops up to `count` elements, and replies with them as an array.
-    mutating func popMany(
+    mutating func popListElementsAndReply(
         _ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd, _ count: Int
     ) {
         let taken = min(count, object.ring.count)
         let first = end == .left ? 0 : object.ring.count - taken
         record(.removeElements(mutationKey(key), index: first, count: taken))
-        reply.array(taken)
-        for _ in 0..<taken { reply.bulk(end == .left ? object.ring.popFirst() : object.ring.popLast()) }
+        reply.writeArrayHeader(taken)
+        for _ in 0..<taken { reply.writeBulk(end == .left ? object.ring.popFirst() : object.ring.popLast()) }
         notifyPop(key, end)
         finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
-    mutating func pop(_ end: ListEnd) throws(RedisError) {
+    mutating func executeListPop(from end: ListEnd) throws(RedisError) {
         guard arguments.count <= 3 else { throw .wrongArgumentCount(commandName) }
         let count = arguments.count == 3 ? Int(try nonNegativeArgument(2)) : nil
         guard let (index, object) = try findListForWrite(arguments[1]) else {
-            return count == nil ? reply.null() : reply.nullArray()
+            return count == nil ? reply.writeNull() : reply.writeNullArray()
         }
-        guard let count else { return reply.bulk(pop(arguments[1], at: index, object, end)) }
-        if count == 0 { return reply.emptyArray() }
+        guard let count else { return reply.writeBulk(popListElement(arguments[1], at: index, object, end)) }
+        if count == 0 { return reply.writeEmptyArray() }
         if deferIfLarge(touching: min(count, object.ring.count) / 4) { return }
-        popMany(arguments[1], at: index, object, end, count)
+        popListElementsAndReply(arguments[1], at: index, object, end, count)
     }
 
     // MARK: Reading
 
-    mutating func listLength() throws(RedisError) {
-        reply.integer(try findListForRead(arguments[1])?.ring.count ?? 0)
+    mutating func replyWithListLength() throws(RedisError) {
+        reply.writeInteger(try findListForRead(arguments[1])?.ring.count ?? 0)
     }
 
     mutating func replyWithListElement() throws(RedisError) {
-        guard let object = try findListForRead(arguments[1]) else { return reply.null() }
+        guard let object = try findListForRead(arguments[1]) else { return reply.writeNull() }
         var position = try integerArgument(2)
         if position < 0 { position = position &+ Int64(object.ring.count) }
-        guard position >= 0, position < object.ring.count else { return reply.null() }
-        reply.bulk(object.ring[Int(position)])
+        guard position >= 0, position < object.ring.count else { return reply.writeNull() }
+        reply.writeBulk(object.ring[Int(position)])
     }
 
     mutating func replyWithListRange() throws(RedisError) {
@@ -131,15 +135,15 @@ extension Keyspace {
         let end = try integerArgument(3)
         guard let object = try findListForRead(arguments[1]),
             let range = Keyspace.clampedRange(start, end, count: object.ring.count)
-        else { return reply.emptyArray() }
-        reply.array(range.count)
-        for position in range { reply.bulk(object.ring[position]) }
+        else { return reply.writeEmptyArray() }
+        reply.writeArrayHeader(range.count)
+        for position in range { reply.writeBulk(object.ring[position]) }
     }
 
-    mutating func replyWithListPositions() throws(RedisError) {
-        let options = try positionOptions()
+    mutating func executeLPOS() throws(RedisError) {
+        let options = try parseListPositionOptions()
         guard let object = try findListForRead(arguments[1]) else {
-            return options.count == nil ? reply.null() : reply.emptyArray()
+            return options.count == nil ? reply.writeNull() : reply.writeEmptyArray()
         }
         let ring = object.ring
         let element = arguments[2]
@@ -157,14 +161,15 @@ extension Keyspace {
             if options.count == nil || options.count! > 0 && found.count >= options.count! { break }
         }
         if options.count == nil {
-            if let first = found.first { reply.integer(first) } else { reply.null() }
+            if let first = found.first { reply.writeInteger(first) } else { reply.writeNull() }
         } else {
-            reply.array(found.count)
-            for position in found { reply.integer(position) }
+            reply.writeArrayHeader(found.count)
+            for position in found { reply.writeInteger(position) }
         }
     }
 
-    private func positionOptions() throws(RedisError) -> (rank: Int64, count: Int64?, longest: Int64) {
+    private func parseListPositionOptions() throws(RedisError) -> (rank: Int64, count: Int64?, longest: Int64)
+    {
         var (rank, count, longest): (Int64, Int64?, Int64) = (1, nil, 0)
         var position = 3
         while position < arguments.count {
@@ -194,7 +199,7 @@ extension Keyspace {
 
     // MARK: Modifying lists
 
-    mutating func setElement() throws(RedisError) {
+    mutating func executeLSET() throws(RedisError) {
         let key = arguments[1]
         guard let (index, object) = try findListForWrite(key) else { throw .noKey }
         var position = try integerArgument(2)
@@ -203,32 +208,32 @@ extension Keyspace {
         object.ring[Int(position)] = arguments[3]
         record(.setElement(mutationKey(key), index: Int(position), arguments[3]))
         markChanged(at: index)
-        notify(.list, "lset", key)
-        reply.ok()
+        notifyKeyEvent(.list, "lset", key)
+        reply.writeOK()
     }
 
-    mutating func insertElement() throws(RedisError) {
+    mutating func executeLINSERT() throws(RedisError) {
         let isAfter = arguments[2].equalsKeyword("after")
         guard isAfter || arguments[2].equalsKeyword("before") else { throw .syntax }
         let key = arguments[1]
-        guard let (index, object) = try findListForWrite(key) else { return reply.integer(0) }
+        guard let (index, object) = try findListForWrite(key) else { return reply.writeInteger(0) }
         let pivot = arguments[3]
         guard let position = (0..<object.ring.count).first(where: { object.ring[$0] == pivot }) else {
-            return reply.integer(-1)
+            return reply.writeInteger(-1)
         }
         let target = isAfter ? position + 1 : position
         object.ring.insert(arguments[4], at: target)
         record(.insertElements(mutationKey(key), index: target, [arguments[4]]))
         markChanged(at: index)
-        notify(.list, "linsert", key)
-        reply.integer(object.ring.count)
+        notifyKeyEvent(.list, "linsert", key)
+        reply.writeInteger(object.ring.count)
     }
 
-    mutating func removeElements() throws(RedisError) {
+    mutating func executeLREM() throws(RedisError) {
         let wanted = try integerArgument(2)
         let key = arguments[1]
         let element = arguments[3]
-        guard let (index, object) = try findListForWrite(key) else { return reply.integer(0) }
+        guard let (index, object) = try findListForWrite(key) else { return reply.writeInteger(0) }
         // Estimate the cost: comparing an element is far cheaper than removing it, and a queue's LREM with a count stops early.
         if deferIfLarge(
             touching: wanted == 0
@@ -252,14 +257,14 @@ extension Keyspace {
             record(.removeElements(mutationKey(key), index: position, count: 1))
         }
         if !positions.isEmpty {
-            notify(.list, "lrem", key)
+            notifyKeyEvent(.list, "lrem", key)
             finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
         }
-        reply.integer(positions.count)
+        reply.writeInteger(positions.count)
     }
 
     /// Removes a range of elements from `list` without recording a mutation.
-    mutating func remove(_ range: Range<Int>, of list: ListObject) {
+    mutating func removeListRange(_ range: Range<Int>, of list: ListObject) {
         let pages = list.ring.remove(range)
         freeInBackgroundIfLarge(pages, elements: range.count)
     }
@@ -268,19 +273,19 @@ extension Keyspace {
         let start = try integerArgument(2)
         let end = try integerArgument(3)
         let key = arguments[1]
-        guard let (index, object) = try findListForWrite(key) else { return reply.ok() }
+        guard let (index, object) = try findListForWrite(key) else { return reply.writeOK() }
         let count = object.ring.count
         let kept = Keyspace.clampedRange(start, end, count: count) ?? 0..<0
         if kept.upperBound < count {
-            remove(kept.upperBound..<count, of: object)
+            removeListRange(kept.upperBound..<count, of: object)
             record(.removeElements(mutationKey(key), index: kept.upperBound, count: count - kept.upperBound))
         }
         if kept.lowerBound > 0 {
-            remove(0..<kept.lowerBound, of: object)
+            removeListRange(0..<kept.lowerBound, of: object)
             record(.removeElements(mutationKey(key), index: 0, count: kept.lowerBound))
         }
-        notify(.list, "ltrim", key)
+        notifyKeyEvent(.list, "ltrim", key)
         finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
-        reply.ok()
+        reply.writeOK()
     }
 }

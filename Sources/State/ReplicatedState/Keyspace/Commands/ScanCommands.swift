@@ -20,7 +20,9 @@ extension Keyspace {
         return text.first == "-" ? 0 &- value : value
     }
 
-    private func scanOptions(from start: Int, ofKeys: Bool) throws(RedisError) -> ScanOptions {
+    private func parseScanOptions(from start: Int, allowsTypeFilter ofKeys: Bool) throws(RedisError)
+        -> ScanOptions
+    {
         var options = ScanOptions()
         var position = start
         while position < arguments.count {
@@ -42,9 +44,9 @@ extension Keyspace {
         return options
     }
 
-    mutating func scan() throws(RedisError) {
+    mutating func executeSCAN() throws(RedisError) {
         var cursor = try parseCursor(1)
-        let options = try scanOptions(from: 2, ofKeys: true)
+        let options = try parseScanOptions(from: 2, allowsTypeFilter: true)
         databases[selected].items.rehashStep(16)
         let items = databases[selected].items
         var found: [ByteString] = []
@@ -55,47 +57,47 @@ extension Keyspace {
         } while cursor != 0 && rounds > 0 && found.count < options.count
         found.removeAll { key in
             if let pattern = options.pattern, !pattern.matches(key) { return true }
-            guard let index = find(key) else { return true }
+            guard let index = findItemIndex(key) else { return true }
             return options.kind.map { $0 != ByteString(value(at: index).kind.name) } ?? false
         }
         replyWithScanPage(cursor, found)
     }
 
     private mutating func replyWithScanPage(_ cursor: UInt64, _ found: [ByteString]) {
-        reply.array(2)
-        reply.bulk(String(cursor))
-        reply.array(found.count)
-        for item in found { reply.bulk(item) }
+        reply.writeArrayHeader(2)
+        reply.writeBulk(String(cursor))
+        reply.writeArrayHeader(found.count)
+        for item in found { reply.writeBulk(item) }
     }
 
     private mutating func replyWithEmptyScan() {
-        reply.array(2)
-        reply.bulk("0")
-        reply.emptyArray()
+        reply.writeArrayHeader(2)
+        reply.writeBulk("0")
+        reply.writeEmptyArray()
     }
 
     mutating func scanHash() throws(RedisError) {
         var cursor = try parseCursor(2)
         guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .hash(let hash) = value else { throw .wrongType }
-        let options = try scanOptions(from: 3, ofKeys: false)
-        if !hash.isListpack { hash.rehashStep() }
+        let options = try parseScanOptions(from: 3, allowsTypeFilter: false)
+        if !hash.isListpack { hash.advanceRehash() }
         let table = hash.table
         var found: [ByteString] = []
-        func take(_ index: Int) {
+        func appendIfMatching(_ index: Int) {
             if let pattern = options.pattern, !pattern.matches(table[index].key) { return }
             found.append(table[index].key)
             found.append(table[index].value)
         }
         if hash.isListpack {
-            for index in 0..<table.count { take(index) }
+            for index in 0..<table.count { appendIfMatching(index) }
             cursor = 0
         } else {
             var seen = 0
             var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
-                    take($0)
+                    appendIfMatching($0)
                     seen += 1
                 }
                 rounds -= 1
@@ -108,7 +110,7 @@ extension Keyspace {
         var cursor = try parseCursor(2)
         guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .set(let set) = value else { throw .wrongType }
-        let options = try scanOptions(from: 3, ofKeys: false)
+        let options = try parseScanOptions(from: 3, allowsTypeFilter: false)
         var found: [ByteString] = []
         var seen = 0
         var rounds = options.count &* 10
@@ -126,25 +128,26 @@ extension Keyspace {
         var cursor = try parseCursor(2)
         guard let value = findValueForRead(arguments[1]) else { return replyWithEmptyScan() }
         guard case .sorted(let sorted) = value else { throw .wrongType }
-        let options = try scanOptions(from: 3, ofKeys: false)
-        if !sorted.isListpack { sorted.rehashStep() }
+        let options = try parseScanOptions(from: 3, allowsTypeFilter: false)
+        if !sorted.isListpack { sorted.advanceRehash() }
         let table = sorted.table
         var found: [ByteString] = []
-        func take(_ member: ByteString, _ score: Double) {
+        func appendIfMatching(_ member: ByteString, _ score: Double) {
             if let pattern = options.pattern, !pattern.matches(member) { return }
             found.append(member)
             found.append(
-                sorted.isListpack ? Keyspace.compactScore(score) : ByteString(DecimalText.formatScore(score)))
+                sorted.isListpack
+                    ? Keyspace.listpackScoreText(score) : ByteString(DecimalText.formatScore(score)))
         }
         if sorted.isListpack {
-            sorted.tree.forEach(in: 0..<sorted.count) { take($1, $0) }
+            sorted.tree.forEach(in: 0..<sorted.count) { appendIfMatching($1, $0) }
             cursor = 0
         } else {
             var seen = 0
             var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
-                    take(table[$0].key, table[$0].value)
+                    appendIfMatching(table[$0].key, table[$0].value)
                     seen += 1
                 }
                 rounds -= 1
@@ -154,7 +157,7 @@ extension Keyspace {
     }
 
     /// Formats a score as Redis's listpack encoding stores it, with whole numbers as integers.
-    private static func compactScore(_ score: Double) -> ByteString {
+    private static func listpackScoreText(_ score: Double) -> ByteString {
         guard score == score.rounded(.towardZero), abs(score) < 0x1p62 else {
             return ByteString(DecimalText.formatScore(score))
         }

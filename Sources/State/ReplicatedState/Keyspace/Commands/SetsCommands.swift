@@ -2,7 +2,7 @@
 
 extension Keyspace {
     private mutating func findSetForRead(_ key: ByteString) throws(RedisError) -> SetObject? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard case .set(let object) = value(at: index) else { throw .wrongType }
         return object
     }
@@ -10,7 +10,7 @@ extension Keyspace {
     private mutating func findSetForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: SetObject)? {
-        guard let index = find(key) else { return nil }
+        guard let index = findItemIndex(key) else { return nil }
         guard case .set(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
     }
@@ -20,12 +20,12 @@ extension Keyspace {
     ) throws(RedisError) -> (index: Int, object: SetObject) {
         if let found = try findSetForWrite(key) { return found }
         let object = SetObject(hash: hash)
-        return (add(key, .set(object)), object)
+        return (addItem(key, .set(object)), object)
     }
 
     // MARK: Members
 
-    mutating func addMembers() throws(RedisError) {
+    mutating func executeSADD() throws(RedisError) {
         let key = arguments[1]
         let (index, object) = try findOrCreateSet(key)
         var count = 0
@@ -37,117 +37,119 @@ extension Keyspace {
         }
         if count > 0 {
             markChanged(at: index)
-            notify(.set, "sadd", key)
+            notifyKeyEvent(.set, "sadd", key)
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
-    mutating func removeMembers() throws(RedisError) {
+    mutating func executeSREM() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try findSetForWrite(key) else { return reply.integer(0) }
+        guard let (index, object) = try findSetForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
             record(.removeMember(mutationKey(key), arguments[index]))
             count += 1
         }
         if count > 0 {
-            notify(.set, "srem", key)
+            notifyKeyEvent(.set, "srem", key)
             finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
-    mutating func moveMember() throws(RedisError) {
+    mutating func executeSMOVE() throws(RedisError) {
         let source = arguments[1]
         let target = arguments[2]
         let member = arguments[3]
-        guard let (_, object) = try findSetForWrite(source) else { return reply.integer(0) }
+        guard let (_, object) = try findSetForWrite(source) else { return reply.writeInteger(0) }
         let other = try findSetForWrite(target)
-        if other?.object === object { return reply.integer(object.contains(member) ? 1 : 0) }
-        guard object.remove(member) else { return reply.integer(0) }
+        if other?.object === object { return reply.writeInteger(object.contains(member) ? 1 : 0) }
+        guard object.remove(member) else { return reply.writeInteger(0) }
         record(.removeMember(mutationKey(source), member))
-        notify(.set, "srem", source)
-        if let index = find(source) { finishCollectionChange(source, at: index, isEmpty: object.count == 0) }
+        notifyKeyEvent(.set, "srem", source)
+        if let index = findItemIndex(source) {
+            finishCollectionChange(source, at: index, isEmpty: object.count == 0)
+        }
         let (index, filled) = try findOrCreateSet(target)
         if filled.add(member, limits: settings) {
             record(.addMember(mutationKey(target), member))
             markChanged(at: index)
-            notify(.set, "sadd", target)
+            notifyKeyEvent(.set, "sadd", target)
         }
-        reply.integer(1)
+        reply.writeInteger(1)
     }
 
-    mutating func replyWithMembership() throws(RedisError) {
+    mutating func executeSISMEMBER() throws(RedisError) {
         let has = try findSetForRead(arguments[1])?.contains(arguments[2]) ?? false
-        reply.integer(has ? 1 : 0)
+        reply.writeInteger(has ? 1 : 0)
     }
 
-    mutating func replyWithMemberships() throws(RedisError) {
+    mutating func executeSMISMEMBER() throws(RedisError) {
         let object = try findSetForRead(arguments[1])
-        reply.array(arguments.count - 2)
+        reply.writeArrayHeader(arguments.count - 2)
         for index in 2..<arguments.count {
-            reply.integer(object?.contains(arguments[index]) == true ? 1 : 0)
+            reply.writeInteger(object?.contains(arguments[index]) == true ? 1 : 0)
         }
     }
 
-    mutating func countMembers() throws(RedisError) {
-        reply.integer(try findSetForRead(arguments[1])?.count ?? 0)
+    mutating func executeSCARD() throws(RedisError) {
+        reply.writeInteger(try findSetForRead(arguments[1])?.count ?? 0)
     }
 
     mutating func replyWithSetMembers() throws(RedisError) {
-        guard let object = try findSetForRead(arguments[1]) else { return reply.set(0) }
-        write(object)
+        guard let object = try findSetForRead(arguments[1]) else { return reply.writeSetHeader(0) }
+        writeSetMembers(object)
     }
 
-    private mutating func write(_ set: SetObject) {
-        reply.set(set.count)
-        for index in 0..<set.count { reply.bulk(set[index]) }
+    private mutating func writeSetMembers(_ set: SetObject) {
+        reply.writeSetHeader(set.count)
+        for index in 0..<set.count { reply.writeBulk(set[index]) }
     }
 
     // MARK: Random sampling
 
-    mutating func popMembers() throws(RedisError) {
+    mutating func executeSPOP() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         let key = arguments[1]
         let count = arguments.count == 3 ? try nonNegativeArgument(2) : nil
         guard let (index, object) = try findSetForWrite(key) else {
-            return count == nil ? reply.null() : reply.set(0)
+            return count == nil ? reply.writeNull() : reply.writeSetHeader(0)
         }
-        if count == 0 { return reply.set(0) }
+        if count == 0 { return reply.writeSetHeader(0) }
         if deferIfLarge(touching: min(Int(count ?? 1), object.count)) { return }
         if let count, count >= object.count {
-            write(object)
+            writeSetMembers(object)
             if object.count >= large.threshold, !settings.hasReplicas {
                 record(.delete(mutationKey(key)))
             } else if isRecording {
                 object.forEachMember { record(.removeMember(mutationKey(key), $0)) }
             }
-            notify(.set, "spop", key)
+            notifyKeyEvent(.set, "spop", key)
             return finishCollectionChange(key, at: index, isEmpty: true)
         }
         let taken = Int(count ?? 1)
-        if count != nil { reply.set(taken) }
+        if count != nil { reply.writeSetHeader(taken) }
         for _ in 0..<taken {
-            let member = object[dice.nextInt(object.count)]
+            let member = object[dice.nextInt(below: object.count)]
             _ = object.remove(member)
             record(.removeMember(mutationKey(key), member))
-            reply.bulk(member)
+            reply.writeBulk(member)
         }
-        notify(.set, "spop", key)
+        notifyKeyEvent(.set, "spop", key)
         finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
     mutating func replyWithRandomMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         guard arguments.count == 3 else {
-            guard let object = try findSetForRead(arguments[1]) else { return reply.null() }
-            return reply.bulk(object[dice.nextInt(object.count)])
+            guard let object = try findSetForRead(arguments[1]) else { return reply.writeNull() }
+            return reply.writeBulk(object[dice.nextInt(below: object.count)])
         }
         let count = Int(try validatedSampleCount(try integerArgument(2, in: -Int64.max...Int64.max)))
-        guard let object = try findSetForRead(arguments[1]) else { return reply.emptyArray() }
-        let sample = randomIndices(count, of: object.count)
-        reply.array(sample.count)
-        for index in sample { reply.bulk(object[index]) }
+        guard let object = try findSetForRead(arguments[1]) else { return reply.writeEmptyArray() }
+        let sample = randomIndices(count, below: object.count)
+        reply.writeArrayHeader(sample.count)
+        for index in sample { reply.writeBulk(object[index]) }
     }
 
     // MARK: Union, intersection and difference
@@ -159,14 +161,15 @@ extension Keyspace {
         case difference = "diff"
     }
 
-    private mutating func sets(_ range: Range<Int>) throws(RedisError) -> [SetObject?] {
+    private mutating func findSets(forArguments range: Range<Int>) throws(RedisError) -> [SetObject?] {
         var sets: [SetObject?] = []
         for position in range { sets.append(try findSetForRead(arguments[position])) }
         return sets
     }
 
     /// Returns a new set with the union, intersection or difference of `sets`. An intersection stops at `limit` members.
-    private func combined(_ operation: SetOperation, _ sets: [SetObject?], limit: Int = .max) -> SetObject {
+    private func combinedSet(_ operation: SetOperation, _ sets: [SetObject?], limit: Int = .max) -> SetObject
+    {
         let result = SetObject(hash: hash)
         switch operation {
         case .union:
@@ -194,24 +197,24 @@ extension Keyspace {
         return result
     }
 
-    mutating func combineSets(_ operation: SetOperation) throws(RedisError) {
-        write(combined(operation, try sets(1..<arguments.count)))
+    mutating func replyWithCombinedSets(_ operation: SetOperation) throws(RedisError) {
+        writeSetMembers(combinedSet(operation, try findSets(forArguments: 1..<arguments.count)))
     }
 
     mutating func storeCombinedSets(_ operation: SetOperation) throws(RedisError) {
-        let sets = try sets(2..<arguments.count)
+        let sets = try findSets(forArguments: 2..<arguments.count)
         let sizes = sets.map { $0?.count ?? 0 }
         if deferIfLarge(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) {
             return
         }
-        let result = combined(operation, sets)
-        if storeResult(.set(result), under: arguments[1], isEmpty: result.count == 0) {
-            notify(.set, "s\(operation.rawValue)store", arguments[1])
+        let result = combinedSet(operation, sets)
+        if storeResultOrDeleteKey(.set(result), under: arguments[1], isEmpty: result.count == 0) {
+            notifyKeyEvent(.set, "s\(operation.rawValue)store", arguments[1])
         }
-        reply.integer(result.count)
+        reply.writeInteger(result.count)
     }
 
-    mutating func countIntersection() throws(RedisError) {
+    mutating func executeSINTERCARD() throws(RedisError) {
         let number = try countArgument(1, atLeast: 1, or: "numkeys should be greater than 0")
         guard number <= arguments.count - 2 else {
             throw RedisError("Number of keys can't be greater than number of args")
@@ -225,17 +228,17 @@ extension Keyspace {
             limit = try countArgument(position + 1, atLeast: 0, or: "LIMIT can't be negative")
             position += 2
         }
-        let sets = try sets(2..<2 + number)
-        reply.integer(combined(.intersection, sets, limit: limit == 0 ? .max : limit).count)
+        let sets = try findSets(forArguments: 2..<2 + number)
+        reply.writeInteger(combinedSet(.intersection, sets, limit: limit == 0 ? .max : limit).count)
     }
 
     /// Replaces the key's value with a command's result. If the result is empty, deletes the key and returns false.
-    mutating func storeResult(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
-        let existed = delete(key)
+    mutating func storeResultOrDeleteKey(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
+        let existed = deleteKey(key)
         if isEmpty {
-            if existed { notify(.generic, "del", key) }
+            if existed { notifyKeyEvent(.generic, "del", key) }
         } else {
-            put(value, under: key, expiry: Item.never, isNew: !existed)
+            insertValue(value, under: key, expiry: Item.never, isNew: !existed)
         }
         return !isEmpty
     }

@@ -23,8 +23,8 @@ extension Keyspace {
         var text: ByteString?
     }
 
-    mutating func sort(isReadOnly: Bool) throws(RedisError) {
-        var options = try sortOptions(isReadOnly)
+    mutating func executeSORT(isReadOnly: Bool) throws(RedisError) {
+        var options = try parseSortOptions(isReadOnly: isReadOnly)
         let (elements, kind) = try elementsToSort(options)
         if options.keepsOrder, kind == .set, options.target != nil || isInScript {
             // A set is unordered, so sort it alphabetically to make the result deterministic.
@@ -32,27 +32,28 @@ extension Keyspace {
             options.isAlphabetic = true
             options.by = nil
         }
-        let chosen = Keyspace.limitRange(options.start, options.count, of: elements.count)
+        let chosen = Keyspace.rangeSelectedByLimit(
+            start: options.start, count: options.count, total: elements.count)
         var rows = elements
         if options.keepsOrder {
             if options.isDescending, kind != .set { rows.reverse() }
         } else {
-            rows = try sorted(elements, options)
+            rows = try sortedElements(elements, options)
         }
         var values: [ByteString?] = []
         for element in rows[chosen] {
             if options.gets.isEmpty { values.append(element) }
-            for pattern in options.gets { values.append(lookUp(pattern, element)) }
+            for pattern in options.gets { values.append(lookUpSortPattern(pattern, for: element)) }
         }
         if let target = options.target {
-            storeSorted(values, under: target)
-            return reply.integer(values.count)
+            storeSortResult(values, under: target)
+            return reply.writeInteger(values.count)
         }
-        reply.array(values.count)
-        for value in values { if let value { reply.bulk(value) } else { reply.null() } }
+        reply.writeArrayHeader(values.count)
+        for value in values { if let value { reply.writeBulk(value) } else { reply.writeNull() } }
     }
 
-    private func sortOptions(_ isReadOnly: Bool) throws(RedisError) -> SortOptions {
+    private func parseSortOptions(isReadOnly: Bool) throws(RedisError) -> SortOptions {
         var options = SortOptions()
         var position = 2
         while position < arguments.count {
@@ -106,29 +107,30 @@ extension Keyspace {
     }
 
     /// Returns the range of elements that `LIMIT start count` selects.
-    private static func limitRange(_ start: Int64, _ count: Int64, of total: Int) -> Range<Int> {
+    private static func rangeSelectedByLimit(start: Int64, count: Int64, total: Int) -> Range<Int> {
         let first = Int(min(max(start, 0), Int64(total)))
         return first..<(count < 0 ? total : first + min(Int(count), total - first))
     }
 
-    private mutating func storeSorted(_ values: [ByteString?], under target: ByteString) {
+    private mutating func storeSortResult(_ values: [ByteString?], under target: ByteString) {
         let list = ListObject()
         for value in values { list.ring.append(value ?? .empty) }
-        if storeResult(.list(list), under: target, isEmpty: values.isEmpty) {
-            notify(.list, "sortstore", target)
+        if storeResultOrDeleteKey(.list(list), under: target, isEmpty: values.isEmpty) {
+            notifyKeyEvent(.list, "sortstore", target)
         }
     }
 
     // MARK: Sorting
 
-    private mutating func sorted(
+    private mutating func sortedElements(
         _ elements: [ByteString], _ options: SortOptions
     ) throws(RedisError) -> [ByteString] {
         var weighed: [SortItem] = []
         var isNumeric = true
         for (index, element) in elements.enumerated() {
             var one = SortItem(element: element, position: index)
-            let weight: ByteString? = if let by = options.by { lookUp(by, element) } else { element }
+            let weight: ByteString? =
+                if let by = options.by { lookUpSortPattern(by, for: element) } else { element }
             if options.isAlphabetic {
                 // Without STORE, Redis compares C strings, which end at the first zero byte.
                 one.text =
@@ -176,9 +178,11 @@ extension Keyspace {
     // MARK: Patterns
 
     /// Returns the value that a BY or GET pattern refers to for `element`, or nil if there is none.
-    private mutating func lookUp(_ pattern: SortPattern, _ element: ByteString) -> ByteString? {
+    private mutating func lookUpSortPattern(_ pattern: SortPattern, for element: ByteString) -> ByteString? {
         if pattern.isElement { return element }
-        guard pattern.hasStar, let value = findValueForRead(pattern.key(of: element)) else { return nil }
+        guard pattern.hasStar, let value = findValueForRead(pattern.substitutedKey(for: element)) else {
+            return nil
+        }
         guard let field = pattern.field else { return value.string }
         guard case .hash(let hash) = value else { return nil }
         return hash.table[field]
@@ -220,5 +224,5 @@ private struct SortPattern {
         }
     }
 
-    func key(of element: ByteString) -> ByteString { ByteString(before + element.bytes + after) }
+    func substitutedKey(for element: ByteString) -> ByteString { ByteString(before + element.bytes + after) }
 }

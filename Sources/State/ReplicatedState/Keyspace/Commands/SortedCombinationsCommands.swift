@@ -1,7 +1,7 @@
 // ZUNION, ZINTER and ZDIFF (Redis's t_zset.c). The operands are sorted sets, or plain sets whose members have the score 1.
 
 extension Keyspace {
-    private enum Aggregate {
+    private enum ScoreAggregation {
         case sum, min, max
 
         func combine(_ a: Double, _ b: Double) -> Double {
@@ -16,7 +16,7 @@ extension Keyspace {
         }
     }
 
-    private enum Operand {
+    private enum SortedSetOperand {
         case set(SetObject)
         case sorted(SortedSetObject)
 
@@ -34,7 +34,7 @@ extension Keyspace {
             }
         }
 
-        func visit(_ visit: (ByteString, Double) -> Void) {
+        func forEachMemberAndScore(_ visit: (ByteString, Double) -> Void) {
             switch self {
             case .set(let set): set.forEachMember { visit($0, 1) }
             case .sorted(let sorted):
@@ -42,7 +42,7 @@ extension Keyspace {
             }
         }
 
-        func isSame(as other: Operand) -> Bool {
+        func isSameObject(as other: SortedSetOperand) -> Bool {
             switch (self, other) {
             case (.set(let a), .set(let b)): a === b
             case (.sorted(let a), .sorted(let b)): a === b
@@ -52,8 +52,8 @@ extension Keyspace {
     }
 
     private struct SetOperationArguments {
-        var operands: [(operand: Operand?, weight: Double)] = []
-        var aggregate = Aggregate.sum
+        var operands: [(operand: SortedSetOperand?, weight: Double)] = []
+        var aggregate = ScoreAggregation.sum
         var withScores = false
         var limit = 0
     }
@@ -61,31 +61,33 @@ extension Keyspace {
     /// Implements ZUNION, ZINTER, ZDIFF and their variants. `first` is the index of the `numkeys` argument. If `stores` is true,
     /// the result is stored under the key before it.
     mutating func combineSortedSets(
-        _ operation: SetOperation, countAt first: Int, stores: Bool = false, onlyCounts: Bool = false
+        _ operation: SetOperation, keyCountAt first: Int, stores: Bool = false, onlyCounts: Bool = false
     ) throws(RedisError) {
-        var combination = try operands(countAt: first)
-        try readOptions(
+        var combination = try parseSortedSetOperands(keyCountAt: first)
+        try parseSetOperationOptions(
             &combination, operation, from: first + 1 + combination.operands.count, stores, onlyCounts)
         let sizes = combination.operands.map { $0.operand?.count ?? 0 }
         let elements = operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)
         if stores, deferIfLarge(touching: elements) { return }
-        let result = combined(operation, combination, onlyCounts)
+        let result = combinedSortedSet(operation, combination, onlyCounts)
         if stores {
             result.convertToListpackIfSmall(settings)
-            if storeResult(.sorted(result), under: arguments[1], isEmpty: result.count == 0) {
-                notify(.sorted, "z\(operation.rawValue)store", arguments[1])
+            if storeResultOrDeleteKey(.sorted(result), under: arguments[1], isEmpty: result.count == 0) {
+                notifyKeyEvent(.sorted, "z\(operation.rawValue)store", arguments[1])
             }
-            reply.integer(result.count)
+            reply.writeInteger(result.count)
         } else if onlyCounts {
-            reply.integer(result.count)
+            reply.writeInteger(result.count)
         } else {
             var found: [(Double, ByteString)] = []
             result.tree.forEach(in: 0..<result.count) { found.append(($0, $1)) }
-            write(found, withScores: combination.withScores)
+            writeScoredMembers(found, withScores: combination.withScores)
         }
     }
 
-    private mutating func operands(countAt first: Int) throws(RedisError) -> SetOperationArguments {
+    private mutating func parseSortedSetOperands(keyCountAt first: Int) throws(RedisError)
+        -> SetOperationArguments
+    {
         let number = try integerArgument(first)
         guard number >= 1 else {
             throw RedisError("at least 1 input key is needed for '\(commandName)' command")
@@ -103,7 +105,7 @@ extension Keyspace {
         return combination
     }
 
-    private func readOptions(
+    private func parseSetOperationOptions(
         _ combination: inout SetOperationArguments, _ operation: SetOperation, from start: Int,
         _ stores: Bool,
         _ onlyCounts: Bool
@@ -120,7 +122,7 @@ extension Keyspace {
                 }
             } else if weighs, left >= 2, arguments[position].equalsKeyword("aggregate") {
                 position += 1
-                combination.aggregate = try aggregate(arguments[position])
+                combination.aggregate = try parseScoreAggregation(arguments[position])
             } else if !stores, !onlyCounts, arguments[position].equalsKeyword("withscores") {
                 combination.withScores = true
             } else if onlyCounts, left >= 2, arguments[position].equalsKeyword("limit") {
@@ -133,14 +135,14 @@ extension Keyspace {
         }
     }
 
-    private func aggregate(_ word: ByteString) throws(RedisError) -> Aggregate {
+    private func parseScoreAggregation(_ word: ByteString) throws(RedisError) -> ScoreAggregation {
         if word.equalsKeyword("sum") { return .sum }
         if word.equalsKeyword("min") { return .min }
         if word.equalsKeyword("max") { return .max }
         throw .syntax
     }
 
-    private func combined(
+    private func combinedSortedSet(
         _ operation: SetOperation, _ combination: SetOperationArguments, _ onlyCounts: Bool
     ) -> SortedSetObject {
         let result = SortedSetObject(hash: hash)
@@ -148,12 +150,12 @@ extension Keyspace {
         result.isListpack = false
         switch operation {
         case .union: computeUnion(combination, into: result)
-        case .intersection: intersect(combination, into: result)
+        case .intersection: computeIntersection(combination, into: result)
         case .difference:
             guard let first = combination.operands.first?.operand else { return result }
             let others = combination.operands.dropFirst().compactMap(\.operand)
-            if others.contains(where: { $0.isSame(as: first) }) { return result }
-            first.visit { member, score in
+            if others.contains(where: { $0.isSameObject(as: first) }) { return result }
+            first.forEachMemberAndScore { member, score in
                 if !others.contains(where: { $0.score(of: member) != nil }) {
                     result.set(member, score, limits: settings)
                 }
@@ -164,7 +166,7 @@ extension Keyspace {
 
     private func computeUnion(_ combination: SetOperationArguments, into result: SortedSetObject) {
         for (operand, weight) in operandsBySize(combination) {
-            operand?.visit { member, score in
+            operand?.forEachMemberAndScore { member, score in
                 var weighted = score * weight
                 if weighted.isNaN { weighted = 0 }
                 if let old = result.score(of: member) {
@@ -175,11 +177,11 @@ extension Keyspace {
         }
     }
 
-    private func intersect(_ combination: SetOperationArguments, into result: SortedSetObject) {
+    private func computeIntersection(_ combination: SetOperationArguments, into result: SortedSetObject) {
         let ordered = operandsBySize(combination)
         guard let least = ordered.first, let first = least.operand else { return }
         let limit = combination.limit == 0 ? Int.max : combination.limit
-        first.visit { member, score in
+        first.forEachMemberAndScore { member, score in
             guard result.count < limit else { return }
             var total = score * least.weight
             if total.isNaN { total = 0 }
@@ -192,8 +194,9 @@ extension Keyspace {
     }
 
     /// Returns the operands from smallest to largest, as Redis processes them, because floating-point sums depend on the order.
-    private func operandsBySize(_ combination: SetOperationArguments) -> [(operand: Operand?, weight: Double)]
-    {
+    private func operandsBySize(_ combination: SetOperationArguments) -> [(
+        operand: SortedSetOperand?, weight: Double
+    )] {
         combination.operands.enumerated().sorted { a, b in
             let m = a.element.operand?.count ?? 0
             let n = b.element.operand?.count ?? 0

@@ -18,7 +18,7 @@ struct ScoreBounds {
         if digits.count == 0 { return (0, isOpen) }
         // Unlike a score, a bound may be outside the range of a Double, and then counts as infinite or zero.
         if let value = digits.double { return (value, isOpen) }
-        guard let value = digits.withUnsafeBytes({ DecimalText.numericText($0).flatMap { Double($0) } }),
+        guard let value = digits.withUnsafeBytes({ DecimalText.textIfNumeric($0).flatMap { Double($0) } }),
             !value.isNaN
         else { return nil }
         return (value, isOpen)
@@ -79,13 +79,13 @@ struct LexicographicBounds {
 
 extension Keyspace {
     /// How a range of a sorted set is given. The raw values are spelled as in the commands' names, such as `lex` in ZREMRANGEBYLEX.
-    enum RangeKind: String {
+    enum SortedSetRangeKind: String {
         case rank, score
         case name = "lex"
     }
 
-    private struct RangeOptions {
-        var kind: RangeKind?
+    private struct SortedSetRangeOptions {
+        var kind: SortedSetRangeKind?
         var reversed: Bool?
         var withScores = false
         var offset: Int64 = 0
@@ -94,11 +94,12 @@ extension Keyspace {
 
     /// Implements ZRANGE and the older commands that it replaces. `first` is the index of the source key; `stores` is true for
     /// ZRANGESTORE.
-    mutating func sortedSetRange(
-        _ kind: RangeKind? = nil, reversed: Bool? = nil, first: Int = 1, stores: Bool = false
+    mutating func executeZRANGE(
+        _ kind: SortedSetRangeKind? = nil, reversed: Bool? = nil, sourceKeyAt first: Int = 1,
+        stores: Bool = false
     ) throws(RedisError) {
-        var options = RangeOptions(kind: kind, reversed: reversed)
-        try readRangeOptions(&options, from: first + 3, stores: stores)
+        var options = SortedSetRangeOptions(kind: kind, reversed: reversed)
+        try parseRangeOptions(&options, from: first + 3, stores: stores)
         let kind = options.kind ?? .rank
         let isReversed = options.reversed ?? false
         if options.limit != -1, kind == .rank {
@@ -109,21 +110,21 @@ extension Keyspace {
             throw RedisError("syntax error, WITHSCORES not supported in combination with BYLEX")
         }
         let (low, high) = isReversed && kind != .rank ? (first + 2, first + 1) : (first + 1, first + 2)
-        let bounds = try rangeBounds(kind, low, high)
+        let bounds = try parseRangeBounds(kind, lowAt: low, highAt: high)
         guard let object = try findSortedSetForRead(arguments[first]) else {
-            if stores { storeRange([]) } else { reply.emptyArray() }
+            if stores { storeSortedSetRange([]) } else { reply.writeEmptyArray() }
             return
         }
-        let ranks = ranks(bounds, isReversed, options, object)
+        let ranks = selectedRanks(bounds, isReversed, options, object)
         var found: [(Double, ByteString)] = []
         object.tree.forEach(in: ranks) { found.append(($0, $1)) }
         if isReversed { found.reverse() }
-        if stores { return storeRange(found) }
-        write(found, withScores: options.withScores)
+        if stores { return storeSortedSetRange(found) }
+        writeScoredMembers(found, withScores: options.withScores)
     }
 
-    private func readRangeOptions(
-        _ options: inout RangeOptions, from start: Int, stores: Bool
+    private func parseRangeOptions(
+        _ options: inout SortedSetRangeOptions, from start: Int, stores: Bool
     ) throws(RedisError) {
         let given = options.kind
         let direction = options.reversed
@@ -149,13 +150,15 @@ extension Keyspace {
         }
     }
 
-    private enum Bounds {
+    private enum SortedSetRangeBounds {
         case ranks(Int64, Int64)
         case scores(ScoreBounds)
         case names(LexicographicBounds)
     }
 
-    private func rangeBounds(_ kind: RangeKind, _ low: Int, _ high: Int) throws(RedisError) -> Bounds {
+    private func parseRangeBounds(_ kind: SortedSetRangeKind, lowAt low: Int, highAt high: Int)
+        throws(RedisError) -> SortedSetRangeBounds
+    {
         switch kind {
         case .rank: return .ranks(try integerArgument(low), try integerArgument(high))
         case .score: return .scores(try parseScoreBounds(low, high))
@@ -178,8 +181,9 @@ extension Keyspace {
     }
 
     /// Returns the ranks that the bounds and LIMIT select, counted from the lowest score.
-    private func ranks(
-        _ bounds: Bounds, _ isReversed: Bool, _ options: RangeOptions, _ object: SortedSetObject
+    private func selectedRanks(
+        _ bounds: SortedSetRangeBounds, _ isReversed: Bool, _ options: SortedSetRangeOptions,
+        _ object: SortedSetObject
     ) -> Range<Int> {
         var ranks: Range<Int>
         switch bounds {
@@ -199,44 +203,44 @@ extension Keyspace {
     }
 
     /// Replies with an array of members and, optionally, their scores. In RESP3, each member and its score form a nested pair.
-    mutating func write(_ found: [(Double, ByteString)], withScores: Bool) {
+    mutating func writeScoredMembers(_ found: [(Double, ByteString)], withScores: Bool) {
         let nested = withScores && reply.isRESP3
-        reply.array(withScores && !nested ? found.count * 2 : found.count)
+        reply.writeArrayHeader(withScores && !nested ? found.count * 2 : found.count)
         for (score, member) in found {
-            if nested { reply.array(2) }
-            reply.bulk(member)
-            if withScores { reply.double(score) }
+            if nested { reply.writeArrayHeader(2) }
+            reply.writeBulk(member)
+            if withScores { reply.writeDouble(score) }
         }
     }
 
-    private mutating func storeRange(_ found: [(Double, ByteString)]) {
+    private mutating func storeSortedSetRange(_ found: [(Double, ByteString)]) {
         let result = SortedSetObject(hash: hash)
         for (score, member) in found { result.set(member, score, limits: settings) }
-        if storeResult(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
-            notify(.sorted, "zrangestore", arguments[1])
+        if storeResultOrDeleteKey(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
+            notifyKeyEvent(.sorted, "zrangestore", arguments[1])
         }
-        reply.integer(found.count)
+        reply.writeInteger(found.count)
     }
 
     // MARK: Counting and removing
 
-    mutating func countRange(_ kind: RangeKind) throws(RedisError) {
-        let bounds = try rangeBounds(kind, 2, 3)
-        guard let object = try findSortedSetForRead(arguments[1]) else { return reply.integer(0) }
-        reply.integer(ranks(bounds, false, RangeOptions(), object).count)
+    mutating func countSortedSetRange(_ kind: SortedSetRangeKind) throws(RedisError) {
+        let bounds = try parseRangeBounds(kind, lowAt: 2, highAt: 3)
+        guard let object = try findSortedSetForRead(arguments[1]) else { return reply.writeInteger(0) }
+        reply.writeInteger(selectedRanks(bounds, false, SortedSetRangeOptions(), object).count)
     }
 
-    mutating func removeRange(_ kind: RangeKind) throws(RedisError) {
-        let bounds = try rangeBounds(kind, 2, 3)
+    mutating func removeSortedSetRange(_ kind: SortedSetRangeKind) throws(RedisError) {
+        let bounds = try parseRangeBounds(kind, lowAt: 2, highAt: 3)
         let key = arguments[1]
-        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.integer(0) }
-        let ranks = ranks(bounds, false, RangeOptions(), object)
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeInteger(0) }
+        let ranks = selectedRanks(bounds, false, SortedSetRangeOptions(), object)
         if deferIfLarge(touching: ranks.count) { return }
         if ranks.count == object.count, ranks.count >= large.threshold, !settings.hasReplicas {
             record(.delete(mutationKey(key)))
-            notify(.sorted, "zremrangeby\(kind.rawValue)", key)
+            notifyKeyEvent(.sorted, "zremrangeby\(kind.rawValue)", key)
             finishCollectionChange(key, at: index, isEmpty: true)
-            return reply.integer(ranks.count)
+            return reply.writeInteger(ranks.count)
         }
         var members: [ByteString] = []
         object.tree.forEach(in: ranks) { members.append($1) }
@@ -245,9 +249,9 @@ extension Keyspace {
             record(.removeScored(mutationKey(key), member: member))
         }
         if !members.isEmpty {
-            notify(.sorted, "zremrangeby\(kind.rawValue)", key)
+            notifyKeyEvent(.sorted, "zremrangeby\(kind.rawValue)", key)
             finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
-        reply.integer(members.count)
+        reply.writeInteger(members.count)
     }
 }

@@ -2,7 +2,7 @@
 
 extension Keyspace {
     mutating func findSortedSetForRead(_ key: ByteString) throws(RedisError) -> SortedSetObject? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return object
     }
@@ -10,14 +10,14 @@ extension Keyspace {
     mutating func findSortedSetForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: SortedSetObject)? {
-        guard let index = find(key) else { return nil }
+        guard let index = findItemIndex(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
     }
 
     // MARK: ZADD
 
-    private struct AddOptions {
+    private struct ZAddOptions {
         var (nx, xx, gt, lt, counts, adds) = (false, false, false, false, false, false)
 
         mutating func parseOption(_ word: ByteString) -> Bool {
@@ -40,20 +40,21 @@ extension Keyspace {
         }
     }
 
-    mutating func addScores() throws(RedisError) {
-        var options = AddOptions()
+    mutating func executeZADD() throws(RedisError) {
+        var options = ZAddOptions()
         var first = 2
         while first < arguments.count, options.parseOption(arguments[first]) { first += 1 }
-        try addScores(options, from: first)
+        try addScoredMembers(options, fromArgument: first)
     }
 
-    mutating func incrementScore() throws(RedisError) {
-        var options = AddOptions()
+    mutating func executeZINCRBY() throws(RedisError) {
+        var options = ZAddOptions()
         options.adds = true
-        try addScores(options, from: 2)
+        try addScoredMembers(options, fromArgument: 2)
     }
 
-    private mutating func addScores(_ options: AddOptions, from first: Int) throws(RedisError) {
+    private mutating func addScoredMembers(_ options: ZAddOptions, fromArgument first: Int) throws(RedisError)
+    {
         let count = arguments.count - first
         guard count > 0, count % 2 == 0 else { throw .syntax }
         if options.nx, options.xx {
@@ -73,15 +74,15 @@ extension Keyspace {
         let key = arguments[1]
         let found = try findSortedSetForWrite(key)
         if found == nil, options.xx {
-            return options.adds ? reply.null() : reply.integer(0)
+            return options.adds ? reply.writeNull() : reply.writeInteger(0)
         }
         var new = 0
         var updated = 0
-        var outcome = AddOutcome.nothing
+        var outcome = ZAddOutcome.nothing
         let object = found?.object ?? SortedSetObject(hash: hash)
-        if found == nil { add(key, .sorted(object)) }
+        if found == nil { addItem(key, .sorted(object)) }
         for (step, score) in scores.enumerated() {
-            outcome = addScore(score, arguments[first + step * 2 + 1], to: object, key, options)
+            outcome = addScoredMember(score, arguments[first + step * 2 + 1], to: object, key, options)
             switch outcome {
             case .added: new += 1
             case .updated: updated += 1
@@ -91,32 +92,32 @@ extension Keyspace {
             }
         }
         if new + updated > 0 {
-            if let index = find(key) { markChanged(at: index) }
+            if let index = findItemIndex(key) { markChanged(at: index) }
             markKeyReady(key)
-            notify(.sorted, options.adds ? "zincr" : "zadd", key)
+            notifyKeyEvent(.sorted, options.adds ? "zincr" : "zadd", key)
         }
-        guard options.adds else { return reply.integer(options.counts ? new + updated : new) }
+        guard options.adds else { return reply.writeInteger(options.counts ? new + updated : new) }
         switch outcome {
-        case .added(let score), .updated(let score), .same(let score): reply.double(score)
-        case .nothing, .notANumber: reply.null()
+        case .added(let score), .updated(let score), .same(let score): reply.writeDouble(score)
+        case .nothing, .notANumber: reply.writeNull()
         }
     }
 
-    private enum AddOutcome {
+    private enum ZAddOutcome {
         case added(Double)
         case updated(Double)
         case same(Double)
         case nothing, notANumber
     }
 
-    private mutating func addScore(
+    private mutating func addScoredMember(
         _ score: Double, _ member: ByteString, to object: SortedSetObject, _ key: ByteString,
-        _ options: AddOptions
-    ) -> AddOutcome {
+        _ options: ZAddOptions
+    ) -> ZAddOutcome {
         guard let old = object.score(of: member) else {
             if options.xx { return .nothing }
             object.set(member, score, limits: settings)
-            record(score, of: member, key, options)
+            recordScoreMutation(score, of: member, key, options)
             return .added(score)
         }
         if options.nx { return .nothing }
@@ -126,16 +127,16 @@ extension Keyspace {
         if options.gt, new <= old { return .nothing }
         if new == old {
             // Record the unchanged score too, because another replica may be removing the member concurrently.
-            if settings.hasReplicas { record(score, of: member, key, options) }
+            if settings.hasReplicas { recordScoreMutation(score, of: member, key, options) }
             return .same(new)
         }
         object.set(member, new, limits: settings)
-        record(score, of: member, key, options)
+        recordScoreMutation(score, of: member, key, options)
         return .updated(new)
     }
 
-    private mutating func record(
-        _ score: Double, of member: ByteString, _ key: ByteString, _ options: AddOptions
+    private mutating func recordScoreMutation(
+        _ score: Double, of member: ByteString, _ key: ByteString, _ options: ZAddOptions
     ) {
         record(
             options.adds
@@ -147,63 +148,63 @@ extension Keyspace {
 
     mutating func removeSortedSetMembers() throws(RedisError) {
         let key = arguments[1]
-        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.integer(0) }
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
             record(.removeScored(mutationKey(key), member: arguments[index]))
             count += 1
         }
         if count > 0 {
-            notify(.sorted, "zrem", key)
+            notifyKeyEvent(.sorted, "zrem", key)
             finishCollectionChange(key, at: index, isEmpty: object.count == 0)
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
-    mutating func popScores(highest: Bool) throws(RedisError) {
+    mutating func executeSortedSetPop(highest: Bool) throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         let count = arguments.count == 3 ? Int(try nonNegativeArgument(2)) : nil
         let key = arguments[1]
-        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.emptyArray() }
-        if count == 0 { return reply.emptyArray() }
+        guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeEmptyArray() }
+        if count == 0 { return reply.writeEmptyArray() }
         let taken = min(count ?? 1, object.count)
         if deferIfLarge(touching: taken) { return }
         let nested = reply.isRESP3 && count != nil
-        reply.array(nested ? taken : taken * 2)
-        popScores(key, at: index, object, highest: highest, count: taken, nested: nested)
+        reply.writeArrayHeader(nested ? taken : taken * 2)
+        popScoredMembers(key, at: index, object, highest: highest, count: taken, nested: nested)
     }
 
     /// Pops up to `count` members with the highest or lowest scores, and writes each to the reply with its score.
-    mutating func popScores(
+    mutating func popScoredMembers(
         _ key: ByteString, at index: Int, _ object: SortedSetObject, highest: Bool, count: Int, nested: Bool
     ) {
         for _ in 0..<min(count, object.count) {
             let (score, member) = object.tree[highest ? object.count - 1 : 0]
             _ = object.remove(member)
             record(.removeScored(mutationKey(key), member: member))
-            if nested { reply.array(2) }
-            reply.bulk(member)
-            reply.double(score)
+            if nested { reply.writeArrayHeader(2) }
+            reply.writeBulk(member)
+            reply.writeDouble(score)
         }
-        notify(.sorted, highest ? "zpopmax" : "zpopmin", key)
+        notifyKeyEvent(.sorted, highest ? "zpopmax" : "zpopmin", key)
         finishCollectionChange(key, at: index, isEmpty: object.count == 0)
     }
 
-    mutating func blockingPopScore(highest: Bool) throws(RedisError) {
+    mutating func popScoredMemberOrBlock(highest: Bool) throws(RedisError) {
         let timeout = try timeoutArgument(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
             guard let (index, object) = try findSortedSetForWrite(key) else { continue }
-            reply.array(3)
-            reply.bulk(key)
-            return popScores(key, at: index, object, highest: highest, count: 1, nested: false)
+            reply.writeArrayHeader(3)
+            reply.writeBulk(key)
+            return popScoredMembers(key, at: index, object, highest: highest, count: 1, nested: false)
         }
-        guard mayWait else { return reply.nullArray() }
+        guard mayWait else { return reply.writeNullArray() }
         wait = BlockingCondition(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
     }
 
     /// Implements ZMPOP and BZMPOP. `first` is the index of the `numkeys` argument, which is 2 for BZMPOP.
-    mutating func popFromFirstNonEmptySortedSet(countAt first: Int) throws(RedisError) {
+    mutating func popFromFirstNonEmptySortedSet(keyCountAt first: Int) throws(RedisError) {
         let number = try countArgument(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
         let end = arguments[first + number + 1]
@@ -213,61 +214,68 @@ extension Keyspace {
         let keys = Array(arguments[first + 1...first + number])
         for key in keys {
             guard let (index, object) = try findSortedSetForWrite(key) else { continue }
-            reply.array(2)
-            reply.bulk(key)
-            reply.array(min(wanted, object.count))
-            return popScores(
+            reply.writeArrayHeader(2)
+            reply.writeBulk(key)
+            reply.writeArrayHeader(min(wanted, object.count))
+            return popScoredMembers(
                 key, at: index, object, highest: end.equalsKeyword("max"), count: wanted, nested: true)
         }
-        guard first == 2, mayWait else { return reply.nullArray() }
-        let purpose = BlockingCondition.Purpose.popScores(highest: end.equalsKeyword("max"), count: wanted)
+        guard first == 2, mayWait else { return reply.writeNullArray() }
+        let purpose = BlockingCondition.BlockedCommandKind.popScores(
+            highest: end.equalsKeyword("max"), count: wanted)
         wait = BlockingCondition(keys: keys, purpose: purpose, timeout: timeout)
     }
 
     // MARK: Reading
 
     mutating func countSortedSetMembers() throws(RedisError) {
-        reply.integer(try findSortedSetForRead(arguments[1])?.count ?? 0)
+        reply.writeInteger(try findSortedSetForRead(arguments[1])?.count ?? 0)
     }
 
     mutating func replyWithScore() throws(RedisError) {
         guard let score = try findSortedSetForRead(arguments[1])?.score(of: arguments[2]) else {
-            return reply.null()
+            return reply.writeNull()
         }
-        reply.double(score)
+        reply.writeDouble(score)
     }
 
     mutating func replyWithScores() throws(RedisError) {
         let object = try findSortedSetForRead(arguments[1])
-        reply.array(arguments.count - 2)
+        reply.writeArrayHeader(arguments.count - 2)
         for index in 2..<arguments.count {
-            if let score = object?.score(of: arguments[index]) { reply.double(score) } else { reply.null() }
+            if let score = object?.score(of: arguments[index]) {
+                reply.writeDouble(score)
+            } else {
+                reply.writeNull()
+            }
         }
     }
 
     mutating func replyWithRank(fromHighest: Bool) throws(RedisError) {
         guard let object = try findSortedSetForRead(arguments[1]), let score = object.score(of: arguments[2])
         else {
-            return reply.null()
+            return reply.writeNull()
         }
         let rank = object.tree.rank(of: arguments[2], score: score)
-        reply.integer(fromHighest ? object.count - 1 - rank : rank)
+        reply.writeInteger(fromHighest ? object.count - 1 - rank : rank)
     }
 
     mutating func sampleSortedSetMembers() throws(RedisError) {
         guard arguments.count > 2 else {
-            guard let object = try findSortedSetForRead(arguments[1]) else { return reply.null() }
-            return reply.bulk(object.table[dice.nextInt(object.count)].key)
+            guard let object = try findSortedSetForRead(arguments[1]) else { return reply.writeNull() }
+            return reply.writeBulk(object.table[dice.nextInt(below: object.count)].key)
         }
-        let (count, withScores) = try sampleCount(option: "withscores")
-        guard let table = try findSortedSetForRead(arguments[1])?.table else { return reply.emptyArray() }
-        let sample = randomIndices(count, of: table.count)
+        let (count, withScores) = try parseSampleArguments(option: "withscores")
+        guard let table = try findSortedSetForRead(arguments[1])?.table else {
+            return reply.writeEmptyArray()
+        }
+        let sample = randomIndices(count, below: table.count)
         let nested = withScores && reply.isRESP3
-        reply.array(withScores && !nested ? sample.count * 2 : sample.count)
+        reply.writeArrayHeader(withScores && !nested ? sample.count * 2 : sample.count)
         for index in sample {
-            if nested { reply.array(2) }
-            reply.bulk(table[index].key)
-            if withScores { reply.double(table[index].value) }
+            if nested { reply.writeArrayHeader(2) }
+            reply.writeBulk(table[index].key)
+            if withScores { reply.writeDouble(table[index].value) }
         }
     }
 }

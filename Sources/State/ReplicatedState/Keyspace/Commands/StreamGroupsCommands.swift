@@ -10,34 +10,38 @@ struct StreamGroupContext {
 extension Keyspace {
     // MARK: Basic operations on consumer groups
 
-    mutating func applyGroupChange(_ open: StreamGroupContext, _ change: ConsumerGroupRecord) {
-        open.stream.apply(change, to: open.group.name)
-        if isRecording { record(change.mutation(of: mutationKey(open.key), open.group.name)) }
+    mutating func applyConsumerGroupChange(_ open: StreamGroupContext, _ change: ConsumerGroupRecord) {
+        open.stream.apply(change, toGroup: open.group.name)
+        if isRecording {
+            record(change.asMutation(streamKey: mutationKey(open.key), groupName: open.group.name))
+        }
     }
 
     /// Counts a command's change to the group, and updates the key's memory footprint. As in Redis, clients that watch or track
     /// the key aren't notified.
-    mutating func noteGroupChanged(_ open: StreamGroupContext) {
+    mutating func recordConsumerGroupChanged(_ open: StreamGroupContext) {
         changes &+= 1
         if let index = databases[selected].items.index(of: open.key) { updateFootprint(at: index) }
     }
 
     /// Marks the consumer as seen now, and creates it if needed.
-    mutating func touchConsumer(_ consumer: ByteString, _ open: StreamGroupContext) {
-        if open.group.consumers[consumer] == nil { notify(.stream, "xgroup-createconsumer", open.key) }
+    mutating func markConsumerSeen(_ consumer: ByteString, _ open: StreamGroupContext) {
+        if open.group.consumers[consumer] == nil {
+            notifyKeyEvent(.stream, "xgroup-createconsumer", open.key)
+        }
         if open.group.consumers[consumer]?.seen != now {
-            applyGroupChange(open, .consumer(consumer, seen: now))
+            applyConsumerGroupChange(open, .consumer(consumer, seen: now))
         }
     }
 
     /// Sets the group's last-delivered position, so that no entry up to it remains to be delivered.
-    mutating func setGroupPosition(_ open: StreamGroupContext, to position: StreamGroup.Position) {
+    mutating func setGroupPosition(_ open: StreamGroupContext, to position: StreamGroup.ReadPosition) {
         let starts = open.group.starts
-        applyGroupChange(open, .start(position.id, read: position.read))
+        applyConsumerGroupChange(open, .start(position.id, read: position.read))
         for start in starts where start.id != position.id {
-            applyGroupChange(open, .start(start.id, read: nil))
+            applyConsumerGroupChange(open, .start(start.id, read: nil))
         }
-        if open.group.progress != nil { applyGroupChange(open, .progress(nil)) }
+        if open.group.progress != nil { applyConsumerGroupChange(open, .progress(nil)) }
     }
 
     /// Removes an entry from the pending list, without making it deliverable again. Returns false if it wasn't pending.
@@ -45,18 +49,20 @@ extension Keyspace {
     mutating func removePendingEntry(_ id: EntryID, _ open: StreamGroupContext) -> Bool {
         guard let delivery = open.group.delivery(of: id) else { return false }
         if delivery.fingerprint != 0, open.stream.entry(id)?.fingerprint == delivery.fingerprint {
-            applyGroupChange(open, .done(id, fingerprint: delivery.fingerprint))
+            applyConsumerGroupChange(open, .done(id, fingerprint: delivery.fingerprint))
         }
-        applyGroupChange(open, .delivery(id, nil))
+        applyConsumerGroupChange(open, .delivery(id, nil))
         return true
     }
 
     /// Removes the group's record that an entry was acknowledged. Also removes the entry's delivery record if the acknowledgement
     /// was hiding it.
-    mutating func removeDoneRecord(_ id: EntryID, _ open: StreamGroupContext) {
+    mutating func removeAcknowledgementRecord(_ id: EntryID, _ open: StreamGroupContext) {
         guard let done = open.group.done[id] else { return }
-        if open.group.deliveries[id]?.fingerprint == done { applyGroupChange(open, .delivery(id, nil)) }
-        applyGroupChange(open, .done(id, fingerprint: nil))
+        if open.group.deliveries[id]?.fingerprint == done {
+            applyConsumerGroupChange(open, .delivery(id, nil))
+        }
+        applyConsumerGroupChange(open, .done(id, fingerprint: nil))
     }
 
     /// Applies a stream's metadata record, such as consumer group state, from another replica or the log. A nil `value` removes
@@ -66,20 +72,22 @@ extension Keyspace {
     ) {
         if name == StreamObject.removalsName { return stream.loadRemovalCounters(value) }
         guard let (group, record) = ConsumerGroupRecord.decode(name, value) else { return }
-        let before = stream.group(group).map { (start: $0.start, consumers: $0.consumers.count) }
-        stream.apply(record, to: group)
+        let before = stream.consumerGroup(named: group).map {
+            (start: $0.start, consumers: $0.consumers.count)
+        }
+        stream.apply(record, toGroup: group)
         changes &+= 1
         updateFootprint(at: index)
         markKeyReady(key)
-        switch (record, before, stream.group(group)) {
-        case (_, nil, _?): notify(.stream, "xgroup-create", key)
-        case (_, _?, nil): notify(.stream, "xgroup-destroy", key)
+        switch (record, before, stream.consumerGroup(named: group)) {
+        case (_, nil, _?): notifyKeyEvent(.stream, "xgroup-create", key)
+        case (_, _?, nil): notifyKeyEvent(.stream, "xgroup-destroy", key)
         case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
-            notify(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
+            notifyKeyEvent(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
         // Notify only under eventual consistency. Under strong consistency, every delivery moves the group's start position,
         // which isn't an XGROUP SETID.
         case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
-            notify(.stream, "xgroup-setid", key)
+            notifyKeyEvent(.stream, "xgroup-setid", key)
         default: break
         }
     }
@@ -101,8 +109,8 @@ extension Keyspace {
     }
 
     /// Returns the consumer group named by `arguments[3]`, or throws NOGROUP.
-    func namedGroup(of stream: StreamObject) throws(RedisError) -> StreamGroupContext {
-        guard let group = stream.group(arguments[3]) else {
+    func consumerGroupFromArguments(of stream: StreamObject) throws(RedisError) -> StreamGroupContext {
+        guard let group = stream.consumerGroup(named: arguments[3]) else {
             throw RedisError(
                 code: "NOGROUP", "No such consumer group '", arguments[3], "' for key name '", arguments[2],
                 "'")
@@ -114,7 +122,7 @@ extension Keyspace {
     mutating func createOrRepositionGroup(creates: Bool) throws(RedisError) {
         var index = 5
         var makes = false
-        var read = StreamGroup.Position.unknown
+        var read = StreamGroup.ReadPosition.unknown
         while index < arguments.count {
             if creates, arguments[index].equalsKeyword("mkstream") {
                 makes = true
@@ -130,14 +138,15 @@ extension Keyspace {
         let stream: StreamObject? =
             makes ? try findStreamForWrite(arguments[2])?.object : try existingStreamForXGroup()
         var open: StreamGroupContext?
-        if !creates, let stream { open = try namedGroup(of: stream) }
+        if !creates, let stream { open = try consumerGroupFromArguments(of: stream) }
         guard arguments.count <= (creates ? 8 : 7) else { throw subcommandSyntaxError }
         let id: EntryID =
             arguments[4] == "$"
-            ? stream?.last ?? .least : try Keyspace.streamID(arguments[4], sequence: 0, knowsEnds: !creates)
-        let position = StreamGroup.Position(id: id, read: read)
+            ? stream?.last ?? .least
+            : try Keyspace.parseStreamID(arguments[4], defaultSequence: 0, allowsMinAndMax: !creates)
+        let position = StreamGroup.ReadPosition(id: id, read: read)
         if let open { resetGroup(open, to: position) } else { try createGroup(at: position, stream) }
-        reply.ok()
+        reply.writeOK()
     }
 
     var subcommandSyntaxError: RedisError {
@@ -146,70 +155,72 @@ extension Keyspace {
             "'. Try \(arguments[0].text.uppercased()) HELP.")
     }
 
-    private mutating func createGroup(at position: StreamGroup.Position, _ found: StreamObject?)
+    private mutating func createGroup(at position: StreamGroup.ReadPosition, _ found: StreamObject?)
         throws(RedisError)
     {
         let key = arguments[2]
         let name = arguments[3]
         let stream = found ?? StreamObject()
-        guard stream.group(name) == nil else {
+        guard stream.consumerGroup(named: name) == nil else {
             throw RedisError(coded: "BUSYGROUP Consumer Group name already exists")
         }
         try checkConsumerGroupSupport()
-        if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
+        if found == nil { insertValue(.stream(stream), under: key, expiry: Item.never) }
         let open = StreamGroupContext(
             key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
         // Remove leftover records, which one replica may have written while another destroyed an earlier group of this name.
-        for removal in open.group.records(removing: true) { applyGroupChange(open, removal) }
-        applyGroupChange(open, .start(position.id, read: position.read))
-        noteGroupChanged(open)
-        notify(.stream, "xgroup-create", key)
+        for removal in open.group.records(asRemovals: true) { applyConsumerGroupChange(open, removal) }
+        applyConsumerGroupChange(open, .start(position.id, read: position.read))
+        recordConsumerGroupChanged(open)
+        notifyKeyEvent(.stream, "xgroup-create", key)
     }
 
     /// Resets the group to `position`, so that all later entries are delivered again.
-    private mutating func resetGroup(_ open: StreamGroupContext, to position: StreamGroup.Position) {
-        for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { removeDoneRecord(id, open) }
+    private mutating func resetGroup(_ open: StreamGroupContext, to position: StreamGroup.ReadPosition) {
+        for id in open.group.done.keys.filter({ $0 > position.id }).sorted() {
+            removeAcknowledgementRecord(id, open)
+        }
         for index in open.group.pending.positions(from: position.id) {
             let id = open.group.pending[index]
             guard id > position.id, var delivery = open.group.delivery(of: id), delivery.fingerprint != 0
             else { continue }
             delivery.fingerprint = 0
-            applyGroupChange(open, .delivery(id, delivery))
+            applyConsumerGroupChange(open, .delivery(id, delivery))
         }
         setGroupPosition(open, to: position)
-        noteGroupChanged(open)
+        recordConsumerGroupChanged(open)
         markKeyReady(open.key)
-        notify(.stream, "xgroup-setid", open.key)
+        notifyKeyEvent(.stream, "xgroup-setid", open.key)
     }
 
-    mutating func destroyGroup() throws(RedisError) {
+    mutating func destroyConsumerGroup() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        guard let open = try? namedGroup(of: stream) else { return reply.integer(0) }
-        for removal in open.group.records(removing: true) { applyGroupChange(open, removal) }
-        noteGroupChanged(open)
+        guard let open = try? consumerGroupFromArguments(of: stream) else { return reply.writeInteger(0) }
+        for removal in open.group.records(asRemovals: true) { applyConsumerGroupChange(open, removal) }
+        recordConsumerGroupChanged(open)
         markKeyReady(open.key)
-        notify(.stream, "xgroup-destroy", open.key)
-        reply.integer(1)
+        notifyKeyEvent(.stream, "xgroup-destroy", open.key)
+        reply.writeInteger(1)
     }
 
     mutating func createConsumer() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        let open = try namedGroup(of: stream)
-        guard open.group.consumers[arguments[4]] == nil else { return reply.integer(0) }
-        touchConsumer(arguments[4], open)
-        noteGroupChanged(open)
-        reply.integer(1)
+        let open = try consumerGroupFromArguments(of: stream)
+        guard open.group.consumers[arguments[4]] == nil else { return reply.writeInteger(0) }
+        markConsumerSeen(arguments[4], open)
+        recordConsumerGroupChanged(open)
+        reply.writeInteger(1)
     }
 
     mutating func deleteConsumer() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        let open = try namedGroup(of: stream)
-        guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.integer(0) }
+        let open = try consumerGroupFromArguments(of: stream)
+        guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.writeInteger(0) }
         for index in 0..<pending.count { removePendingEntry(pending[index], open) }
-        applyGroupChange(open, .consumer(arguments[4], seen: nil))
-        noteGroupChanged(open)
-        notify(.stream, "xgroup-delconsumer", open.key)
-        reply.integer(pending.count)
+        applyConsumerGroupChange(open, .consumer(arguments[4], seen: nil))
+        recordConsumerGroupChanged(open)
+        notifyKeyEvent(.stream, "xgroup-delconsumer", open.key)
+        reply.writeInteger(pending.count)
     }
 }
 
@@ -219,7 +230,9 @@ extension RedisError {
         text = ByteString(Array((code + " ").utf8) + parts.flatMap { $0.bytes.prefix { $0 != 0 } })
     }
 
-    static func noGroup(_ key: ByteString, _ group: ByteString, _ more: ByteString = "") -> RedisError {
+    static func noSuchConsumerGroup(_ key: ByteString, _ group: ByteString, _ more: ByteString = "")
+        -> RedisError
+    {
         RedisError(code: "NOGROUP", "No such key '", key, "' or consumer group '", group, "'", more)
     }
 }

@@ -7,15 +7,15 @@ extension Keyspace {
     }
 
     private mutating func writeField(_ name: String, _ number: Int64?) {
-        reply.bulk(name)
-        if let number { reply.integer(number) } else { reply.null() }
+        reply.writeBulk(name)
+        if let number { reply.writeInteger(number) } else { reply.writeNull() }
     }
 
     private mutating func writeField(_ name: String, count: Int) { writeField(name, Int64(count)) }
 
     private mutating func writeField(_ name: String, text: ByteString) {
-        reply.bulk(name)
-        reply.bulk(text)
+        reply.writeBulk(name)
+        reply.writeBulk(text)
     }
 
     private mutating func writeField(_ name: String, id: EntryID) {
@@ -23,39 +23,39 @@ extension Keyspace {
     }
 
     private mutating func writeField(_ name: String, list count: Int) {
-        reply.bulk(name)
-        reply.array(count)
+        reply.writeBulk(name)
+        reply.writeArrayHeader(count)
     }
 
-    mutating func describeConsumers() throws(RedisError) {
+    mutating func executeXInfoConsumers() throws(RedisError) {
         let stream = try existingStreamForXInfo()
-        let consumers = try namedGroup(of: stream).group.sortedConsumers
-        reply.array(consumers.count)
+        let consumers = try consumerGroupFromArguments(of: stream).group.sortedConsumers
+        reply.writeArrayHeader(consumers.count)
         for (name, consumer) in consumers {
-            reply.map(3)
+            reply.writeMapHeader(3)
             writeField("name", text: name)
             writeField("pending", count: consumer.pending.count)
             writeField("idle", max(now &- (consumer.seen ?? now), 0))
         }
     }
 
-    mutating func describeGroups() throws(RedisError) {
+    mutating func executeXInfoGroups() throws(RedisError) {
         let stream = try existingStreamForXInfo()
         let groups = stream.sortedGroups.filter(\.exists)
-        reply.array(groups.count)
+        reply.writeArrayHeader(groups.count)
         for group in groups {
-            reply.map(6)
+            reply.writeMapHeader(6)
             writeField("name", text: group.name)
             writeField("consumers", count: group.consumers.count)
             writeField("pending", count: group.pending.count)
-            describePosition(of: group, stream)
+            writeGroupPosition(of: group, stream)
         }
     }
 
-    private mutating func describePosition(of group: StreamGroup, _ stream: StreamObject) {
+    private mutating func writeGroupPosition(of group: StreamGroup, _ stream: StreamObject) {
         let position = group.position
         var (read, lag) = (
-            position.read == StreamGroup.Position.unknown ? nil : position.read, stream.lag(of: group)
+            position.read == StreamGroup.ReadPosition.unknown ? nil : position.read, stream.lag(of: group)
         )
         // Count the undelivered entries directly, because the read counters of several replicas can't be summed.
         if settings.hasReplicas, lag != nil {
@@ -68,7 +68,7 @@ extension Keyspace {
         writeField("lag", lag)
     }
 
-    mutating func describeStream() throws(RedisError) {
+    mutating func executeXInfoStream() throws(RedisError) {
         let stream = try existingStreamForXInfo()
         let isFull = arguments.count > 3
         if isFull {
@@ -81,7 +81,7 @@ extension Keyspace {
         let groups = stream.sortedGroups.filter(\.exists)
         // Streams here have no radix tree, so report the number of nodes that approximate trimming assumes.
         let nodes = (stream.count + streamNodeEntries - 1) / streamNodeEntries
-        reply.map(isFull ? 9 : 10)
+        reply.writeMapHeader(isFull ? 9 : 10)
         writeField("length", count: stream.count)
         writeField("radix-tree-keys", count: nodes)
         writeField("radix-tree-nodes", count: nodes + 1)
@@ -92,41 +92,41 @@ extension Keyspace {
         guard isFull else {
             writeField("groups", count: groups.count)
             for (name, position) in [("first-entry", 0), ("last-entry", stream.count - 1)] {
-                reply.bulk(name)
-                if stream.count > 0 { write(stream[position]) } else { reply.null() }
+                reply.writeBulk(name)
+                if stream.count > 0 { writeStreamEntry(stream[position]) } else { reply.writeNull() }
             }
             return
         }
         writeField("entries", list: min(stream.count, most))
-        for index in 0..<min(stream.count, most) { write(stream[index]) }
+        for index in 0..<min(stream.count, most) { writeStreamEntry(stream[index]) }
         writeField("groups", list: groups.count)
         for group in groups {
-            reply.map(7)
+            reply.writeMapHeader(7)
             writeField("name", text: group.name)
-            describePosition(of: group, stream)
-            describe(group.pending, of: group, most, withConsumer: true)
+            writeGroupPosition(of: group, stream)
+            writePendingEntries(group.pending, of: group, most, withConsumer: true)
             writeField("consumers", list: group.consumers.count)
             for (name, consumer) in group.sortedConsumers {
-                reply.map(4)
+                reply.writeMapHeader(4)
                 writeField("name", text: name)
                 writeField("seen-time", consumer.seen ?? now)
-                describe(consumer.pending, of: group, most, withConsumer: false)
+                writePendingEntries(consumer.pending, of: group, most, withConsumer: false)
             }
         }
     }
 
-    private mutating func describe(
-        _ pending: EntryIDs, of group: StreamGroup, _ most: Int, withConsumer: Bool
+    private mutating func writePendingEntries(
+        _ pending: SortedEntryIDSet, of group: StreamGroup, _ most: Int, withConsumer: Bool
     ) {
         writeField("pel-count", count: pending.count)
         writeField("pending", list: min(pending.count, most))
         for index in 0..<min(pending.count, most) {
             let delivery = group.delivery(of: pending[index])
-            reply.array(withConsumer ? 4 : 3)
-            reply.bulk(pending[index].text)
-            if withConsumer { reply.bulk(delivery?.consumer ?? .empty) }
-            reply.integer(delivery?.time ?? 0)
-            reply.integer(delivery?.count ?? 0)
+            reply.writeArrayHeader(withConsumer ? 4 : 3)
+            reply.writeBulk(pending[index].text)
+            if withConsumer { reply.writeBulk(delivery?.consumer ?? .empty) }
+            reply.writeInteger(delivery?.time ?? 0)
+            reply.writeInteger(delivery?.count ?? 0)
         }
     }
 }

@@ -2,30 +2,34 @@
 
 extension Keyspace {
     /// Returns the consumer group named by `arguments[2]` of the stream at `arguments[1]`, or throws NOGROUP.
-    private mutating func groupFromArguments() throws(RedisError) -> StreamGroupContext {
-        guard let stream = try findStreamForRead(arguments[1]), let group = stream.group(arguments[2]) else {
-            throw .noGroup(arguments[1], arguments[2])
+    private mutating func streamAndGroupFromArguments() throws(RedisError) -> StreamGroupContext {
+        guard let stream = try findStreamForRead(arguments[1]),
+            let group = stream.consumerGroup(named: arguments[2])
+        else {
+            throw .noSuchConsumerGroup(arguments[1], arguments[2])
         }
         return StreamGroupContext(key: arguments[1], stream: stream, group: group)
     }
 
-    mutating func acknowledgeEntries() throws(RedisError) {
-        guard let stream = try findStreamForRead(arguments[1]), let group = stream.group(arguments[2]) else {
-            return reply.integer(0)
+    mutating func executeXACK() throws(RedisError) {
+        guard let stream = try findStreamForRead(arguments[1]),
+            let group = stream.consumerGroup(named: arguments[2])
+        else {
+            return reply.writeInteger(0)
         }
         let open = StreamGroupContext(key: arguments[1], stream: stream, group: group)
         var ids: [EntryID] = []
-        for word in arguments[3...] { ids.append(try Keyspace.streamID(word, sequence: 0)) }
+        for word in arguments[3...] { ids.append(try Keyspace.parseStreamID(word, defaultSequence: 0)) }
         var count = 0
         for id in ids where removePendingEntry(id, open) { count += 1 }
-        if count > 0 { noteGroupChanged(open) }
-        reply.integer(count)
+        if count > 0 { recordConsumerGroupChanged(open) }
+        reply.writeInteger(count)
     }
 
     // MARK: XPENDING
 
     mutating func replyWithPendingEntries() throws(RedisError) {
-        guard arguments.count > 3 else { return summarizePending(try groupFromArguments().group) }
+        guard arguments.count > 3 else { return writePendingSummary(try streamAndGroupFromArguments().group) }
         guard (6...9).contains(arguments.count) else { throw .syntax }
         var (first, idle): (Int, Int64) = (3, 0)
         if arguments[3].equalsKeyword("idle") {
@@ -35,55 +39,55 @@ extension Keyspace {
         let most = max(try integerArgument(first + 2), 0)
         let start = try parseStreamBound(first, isStart: true)
         let end = try parseStreamBound(first + 1, isStart: false)
-        let group = try groupFromArguments().group
+        let group = try streamAndGroupFromArguments().group
         var pending = group.pending
         if first + 3 < arguments.count {
-            pending = group.consumers[arguments[first + 3]]?.pending ?? EntryIDs()
+            pending = group.consumers[arguments[first + 3]]?.pending ?? SortedEntryIDSet()
         }
         var found: [(EntryID, StreamGroup.Delivery)] = []
         for position in pending.positions(from: start, through: end) {
             guard found.count < most else { break }
             let id = pending[position]
-            if let delivery = group.delivery(of: id), isIdle(delivery, for: idle) {
+            if let delivery = group.delivery(of: id), isIdle(delivery, forAtLeast: idle) {
                 found.append((id, delivery))
             }
         }
-        reply.array(found.count)
+        reply.writeArrayHeader(found.count)
         for (id, delivery) in found {
-            reply.array(4)
-            reply.bulk(id.text)
-            reply.bulk(delivery.consumer)
-            reply.integer(max(now &- delivery.time, 0))
-            reply.integer(delivery.count)
+            reply.writeArrayHeader(4)
+            reply.writeBulk(id.text)
+            reply.writeBulk(delivery.consumer)
+            reply.writeInteger(max(now &- delivery.time, 0))
+            reply.writeInteger(delivery.count)
         }
     }
 
-    private mutating func summarizePending(_ group: StreamGroup) {
-        reply.array(4)
-        reply.integer(group.pending.count)
+    private mutating func writePendingSummary(_ group: StreamGroup) {
+        reply.writeArrayHeader(4)
+        reply.writeInteger(group.pending.count)
         guard group.pending.count > 0 else {
-            reply.null()
-            reply.null()
-            return reply.nullArray()
+            reply.writeNull()
+            reply.writeNull()
+            return reply.writeNullArray()
         }
-        reply.bulk(group.pending[0].text)
-        reply.bulk(group.pending[group.pending.count - 1].text)
+        reply.writeBulk(group.pending[0].text)
+        reply.writeBulk(group.pending[group.pending.count - 1].text)
         let busy = group.sortedConsumers.filter { $0.consumer.pending.count > 0 }
-        reply.array(busy.count)
+        reply.writeArrayHeader(busy.count)
         for (name, consumer) in busy {
-            reply.array(2)
-            reply.bulk(name)
-            reply.bulk(integer: Int64(consumer.pending.count))
+            reply.writeArrayHeader(2)
+            reply.writeBulk(name)
+            reply.writeBulk(integer: Int64(consumer.pending.count))
         }
     }
 
-    private func isIdle(_ delivery: StreamGroup.Delivery, for least: Int64) -> Bool {
+    private func isIdle(_ delivery: StreamGroup.Delivery, forAtLeast least: Int64) -> Bool {
         least == 0 || now &- delivery.time >= least
     }
 
     // MARK: Claiming
 
-    private struct ClaimOptions {
+    private struct StreamClaimOptions {
         var time: Int64
         /// The delivery count to set (RETRYCOUNT). If negative, the count is incremented, unless JUSTID is given.
         var count: Int64 = -1
@@ -99,9 +103,9 @@ extension Keyspace {
 
     /// Assigns an entry to the consumer named by `arguments[3]`.
     private mutating func claimEntry(
-        _ entry: StreamObject.Entry, _ claim: ClaimOptions, _ open: StreamGroupContext
+        _ entry: StreamObject.Entry, _ claim: StreamClaimOptions, _ open: StreamGroupContext
     ) {
-        touchConsumer(arguments[3], open)
+        markConsumerSeen(arguments[3], open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
         // Claiming doesn't change whether the group still has to deliver the entry as new.
         let isRecorded = entry.id > open.group.start && !open.group.needsDelivery(entry)
@@ -109,24 +113,32 @@ extension Keyspace {
             consumer: arguments[3], time: claim.time,
             count: claim.count >= 0 ? claim.count : claim.isJustID ? count : count &+ 1,
             fingerprint: isRecorded ? entry.fingerprint : 0)
-        applyGroupChange(open, .delivery(entry.id, delivery))
-        if open.group.done[entry.id] != nil { applyGroupChange(open, .done(entry.id, fingerprint: nil)) }
+        applyConsumerGroupChange(open, .delivery(entry.id, delivery))
+        if open.group.done[entry.id] != nil {
+            applyConsumerGroupChange(open, .done(entry.id, fingerprint: nil))
+        }
     }
 
-    private mutating func write(claimed entries: [StreamObject.Entry], _ claim: ClaimOptions) {
-        reply.array(entries.count)
-        for entry in entries { if claim.isJustID { reply.bulk(entry.id.text) } else { write(entry) } }
+    private mutating func writeClaimedEntries(
+        _ entries: [StreamObject.Entry], options claim: StreamClaimOptions
+    ) {
+        reply.writeArrayHeader(entries.count)
+        for entry in entries {
+            if claim.isJustID { reply.writeBulk(entry.id.text) } else { writeStreamEntry(entry) }
+        }
     }
 
-    mutating func claimEntries() throws(RedisError) {
-        let open = try groupFromArguments()
+    mutating func executeXCLAIM() throws(RedisError) {
+        let open = try streamAndGroupFromArguments()
         let idle = max(try parseClaimInteger(4, "min-idle-time"), 0)
         var (ids, position): ([EntryID], Int) = ([], 5)
-        while position < arguments.count, let id = try? Keyspace.streamID(arguments[position], sequence: 0) {
+        while position < arguments.count,
+            let id = try? Keyspace.parseStreamID(arguments[position], defaultSequence: 0)
+        {
             ids.append(id)
             position += 1
         }
-        var (claim, forces, last) = (ClaimOptions(time: now), false, EntryID.least)
+        var (claim, forces, last) = (StreamClaimOptions(time: now), false, EntryID.least)
         while position < arguments.count {
             let word = arguments[position]
             let hasMore = position + 1 < arguments.count
@@ -141,7 +153,7 @@ extension Keyspace {
             } else if word.equalsKeyword("retrycount"), hasMore {
                 claim.count = try parseClaimInteger(position, "RETRYCOUNT option")
             } else if word.equalsKeyword("lastid"), hasMore {
-                last = try Keyspace.streamID(arguments[position], sequence: 0)
+                last = try Keyspace.parseStreamID(arguments[position], defaultSequence: 0)
             } else {
                 throw RedisError("Unrecognized XCLAIM option '", word, "'")
             }
@@ -149,7 +161,7 @@ extension Keyspace {
         }
         if claim.time < 0 || claim.time > now { claim.time = now }
         if last > open.group.position.id {
-            setGroupPosition(open, to: StreamGroup.Position(id: last, read: open.group.position.read))
+            setGroupPosition(open, to: StreamGroup.ReadPosition(id: last, read: open.group.position.read))
         }
         var claimed: [StreamObject.Entry] = []
         for id in ids {
@@ -157,18 +169,20 @@ extension Keyspace {
                 removePendingEntry(id, open)
                 continue
             }
-            guard open.group.delivery(of: id).map({ isIdle($0, for: idle) }) ?? forces else { continue }
+            guard open.group.delivery(of: id).map({ isIdle($0, forAtLeast: idle) }) ?? forces else {
+                continue
+            }
             claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        noteGroupChanged(open)
-        write(claimed: claimed, claim)
+        recordConsumerGroupChanged(open)
+        writeClaimedEntries(claimed, options: claim)
     }
 
-    mutating func claimIdleEntries() throws(RedisError) {
+    mutating func executeXAUTOCLAIM() throws(RedisError) {
         let idle = max(try parseClaimInteger(4, "min-idle-time"), 0)
         let start = try parseStreamBound(5, isStart: true)
-        var (claim, most, position) = (ClaimOptions(time: now), 100, 6)
+        var (claim, most, position) = (StreamClaimOptions(time: now), 100, 6)
         while position < arguments.count {
             if arguments[position].equalsKeyword("count"), position + 1 < arguments.count {
                 position += 1
@@ -181,7 +195,7 @@ extension Keyspace {
             }
             position += 1
         }
-        let open = try groupFromArguments()
+        let open = try streamAndGroupFromArguments()
         var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
         // Scan at most ten entries for each requested one.
         var next = open.group.pending.positions(from: start).lowerBound
@@ -195,15 +209,17 @@ extension Keyspace {
                 continue
             }
             next += 1
-            guard let delivery = open.group.delivery(of: id), isIdle(delivery, for: idle) else { continue }
+            guard let delivery = open.group.delivery(of: id), isIdle(delivery, forAtLeast: idle) else {
+                continue
+            }
             claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        noteGroupChanged(open)
-        reply.array(3)
-        reply.bulk((next < open.group.pending.count ? open.group.pending[next] : .least).text)
-        write(claimed: claimed, claim)
-        reply.array(deleted.count)
-        for id in deleted { reply.bulk(id.text) }
+        recordConsumerGroupChanged(open)
+        reply.writeArrayHeader(3)
+        reply.writeBulk((next < open.group.pending.count ? open.group.pending[next] : .least).text)
+        writeClaimedEntries(claimed, options: claim)
+        reply.writeArrayHeader(deleted.count)
+        for id in deleted { reply.writeBulk(id.text) }
     }
 }

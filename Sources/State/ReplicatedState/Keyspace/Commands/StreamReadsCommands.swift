@@ -1,7 +1,7 @@
 // XREAD and XREADGROUP, blocking and non-blocking.
 
 /// The XREADGROUP options that apply to each of its streams.
-struct ConsumerGroupRead {
+struct ConsumerGroupReadOptions {
     var group: ByteString
     var consumer: ByteString
     var count: Int
@@ -9,7 +9,7 @@ struct ConsumerGroupRead {
 }
 
 extension Keyspace {
-    private struct ReadOptions {
+    private struct StreamReadOptions {
         /// The COUNT option, or 0 for no limit.
         var count = 0
         var block: Int64?
@@ -22,8 +22,8 @@ extension Keyspace {
     /// The maximum number of entries that a blocked read returns if it has no COUNT option.
     private static let entriesAfterWait = 1_000
 
-    private func readOptions(asGroup: Bool) throws(RedisError) -> ReadOptions {
-        var (options, position) = (ReadOptions(), 1)
+    private func parseStreamReadOptions(asGroup: Bool) throws(RedisError) -> StreamReadOptions {
+        var (options, position) = (StreamReadOptions(), 1)
         while options.keys == 0 {
             guard position < arguments.count else { throw .syntax }
             let word = arguments[position]
@@ -70,29 +70,29 @@ extension Keyspace {
     }
 
     /// Returns the consumer group that the command `words` reads with, or nil if it isn't a valid XREADGROUP.
-    mutating func group(readBy words: ContiguousArray<ByteString>) -> ByteString? {
+    mutating func consumerGroupName(inCommand words: ContiguousArray<ByteString>) -> ByteString? {
         guard words.first?.equalsKeyword("xreadgroup") == true else { return nil }
         let before = arguments
         defer { arguments = before }
         arguments = words
-        return (try? readOptions(asGroup: true))?.member?.group
+        return (try? parseStreamReadOptions(asGroup: true))?.member?.group
     }
 
     mutating func readStreams(asGroup: Bool) throws(RedisError) {
-        let options = try readOptions(asGroup: asGroup)
+        let options = try parseStreamReadOptions(asGroup: asGroup)
         let number = (arguments.count - options.keys) / 2
         let keys = Array(arguments[options.keys..<options.keys + number])
         var streams: [(key: ByteString, object: StreamObject?, after: EntryID)] = []
         for (key, position) in zip(keys, arguments.suffix(number)) {
             let object = try findStreamForRead(key)
-            if let member = options.member, object?.group(member.group) == nil {
-                throw .noGroup(key, member.group, " in XREADGROUP with GROUP option")
+            if let member = options.member, object?.consumerGroup(named: member.group) == nil {
+                throw .noSuchConsumerGroup(key, member.group, " in XREADGROUP with GROUP option")
             }
             streams.append((key, object, try Keyspace.parseStartID(position, object, asGroup: asGroup)))
         }
         let most = options.count == 0 ? Int.max : options.count
         var read = options.member.map {
-            ConsumerGroupRead(
+            ConsumerGroupReadOptions(
                 group: $0.group, consumer: $0.consumer, count: most,
                 needsAcknowledgement: options.needsAcknowledgement)
         }
@@ -102,13 +102,13 @@ extension Keyspace {
         for (key, object, after) in streams {
             guard let object else { continue }
             if let read {
-                if deliver(read, of: key, object, after: after) { served += 1 }
-            } else if write(object, of: key, after: after, count: most) {
+                if deliverToConsumer(read, of: key, object, after: after) { served += 1 }
+            } else if writeStreamEntries(object, of: key, after: after, count: most) {
                 served += 1
             }
         }
-        guard served == 0 else { return insertReplyHeader(served, at: start) }
-        guard let block = options.block, mayWait else { return reply.nullArray() }
+        guard served == 0 else { return insertReplyHeader(streamCount: served, at: start) }
+        guard let block = options.block, mayWait else { return reply.writeNullArray() }
         let count = options.count == 0 ? Keyspace.entriesAfterWait : most
         read?.count = count
         let after: [ByteString: EntryID] = Dictionary(streams.map { ($0.key, $0.after) }) { first, _ in first
@@ -129,7 +129,7 @@ extension Keyspace {
                     + "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
                     + "return an empty result set.")
         }
-        guard text == ">" else { return try streamID(text, sequence: 0) }
+        guard text == ">" else { return try parseStreamID(text, defaultSequence: 0) }
         guard !asGroup else { return .greatest }
         throw RedisError(
             "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
@@ -138,92 +138,96 @@ extension Keyspace {
 
     // MARK: Replies
 
-    private mutating func insertReplyHeader(_ streams: Int, at start: Int) {
+    private mutating func insertReplyHeader(streamCount streams: Int, at start: Int) {
         reply.bytes.insert(contentsOf: "\(reply.isRESP3 ? "%" : "*")\(streams)\r\n".utf8, at: start)
     }
 
     private mutating func writeStreamHeader(of key: ByteString, entries: Int) {
-        if !reply.isRESP3 { reply.array(2) }
-        reply.bulk(key)
-        reply.array(entries)
+        if !reply.isRESP3 { reply.writeArrayHeader(2) }
+        reply.writeBulk(key)
+        reply.writeArrayHeader(entries)
     }
 
     /// Writes up to `count` entries with IDs above `after` to the reply. Returns false if there are none.
-    private mutating func write(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
+    private mutating func writeStreamEntries(
+        _ object: StreamObject, of key: ByteString, after: EntryID, count: Int
+    )
         -> Bool
     {
         let positions = ((after.next.map(object.position) ?? object.count)..<object.count).prefix(count)
         guard !positions.isEmpty else { return false }
         writeStreamHeader(of: key, entries: positions.count)
-        for position in positions { write(object[position]) }
+        for position in positions { writeStreamEntry(object[position]) }
         return true
     }
 
     /// Delivers new entries for `>`, and otherwise the consumer's pending entries above `after`. Returns false if there are no
     /// new entries for `>`.
-    private mutating func deliver(
-        _ read: ConsumerGroupRead, of key: ByteString, _ object: StreamObject, after: EntryID
+    private mutating func deliverToConsumer(
+        _ read: ConsumerGroupReadOptions, of key: ByteString, _ object: StreamObject, after: EntryID
     ) -> Bool {
-        guard let group = object.group(read.group) else { return false }
+        guard let group = object.consumerGroup(named: read.group) else { return false }
         let open = StreamGroupContext(key: key, stream: object, group: group)
         if let first = after.next {
-            touchConsumer(read.consumer, open)
-            redeliverPending(read, from: first, open)
+            markConsumerSeen(read.consumer, open)
+            redeliverPendingEntries(read, from: first, open)
         } else {
             let positions = object.undeliveredIndices(for: group, atMost: read.count)
             guard !positions.isEmpty else { return false }
-            touchConsumer(read.consumer, open)
-            deliver(positions, read, open)
+            markConsumerSeen(read.consumer, open)
+            deliverNewEntries(positions, read, open)
         }
-        noteGroupChanged(open)
+        recordConsumerGroupChanged(open)
         return true
     }
 
-    private mutating func deliver(_ positions: [Int], _ read: ConsumerGroupRead, _ open: StreamGroupContext) {
+    private mutating func deliverNewEntries(
+        _ positions: [Int], _ read: ConsumerGroupReadOptions, _ open: StreamGroupContext
+    ) {
         let stream = open.stream
-        let unknown = StreamGroup.Position.unknown
+        let unknown = StreamGroup.ReadPosition.unknown
         var position = open.group.position
         writeStreamHeader(of: open.key, entries: positions.count)
         for index in positions {
             let entry = stream[index]
-            write(entry)
+            writeStreamEntry(entry)
             if entry.id > position.id {
-                let isCounted = position.read != unknown && !stream.hasGap(from: entry.id)
-                position.read = isCounted ? position.read &+ 1 : stream.countAdded(through: entry.id)
+                let isCounted = position.read != unknown && !stream.mayHaveDeletedEntries(from: entry.id)
+                position.read = isCounted ? position.read &+ 1 : stream.entriesAddedCount(through: entry.id)
                 position.id = entry.id
             }
             let fingerprint = settings.hasReplicas ? entry.fingerprint : 0
             if read.needsAcknowledgement {
                 let delivery = StreamGroup.Delivery(
                     consumer: read.consumer, time: now, count: 1, fingerprint: fingerprint)
-                applyGroupChange(open, .delivery(entry.id, delivery))
+                applyConsumerGroupChange(open, .delivery(entry.id, delivery))
             } else if settings.hasReplicas {
-                applyGroupChange(open, .done(entry.id, fingerprint: fingerprint))
+                applyConsumerGroupChange(open, .done(entry.id, fingerprint: fingerprint))
             }
         }
-        if settings.hasReplicas { return applyGroupChange(open, .progress(position)) }
+        if settings.hasReplicas { return applyConsumerGroupChange(open, .progress(position)) }
         // Set the position to the last entry delivered now, even if the old position was higher. A store that used to be
         // eventually consistent may still have undelivered entries below the old position.
         position.id = stream[positions[positions.count - 1]].id
         setGroupPosition(open, to: position)
     }
 
-    private mutating func redeliverPending(
-        _ read: ConsumerGroupRead, from first: EntryID, _ open: StreamGroupContext
+    private mutating func redeliverPendingEntries(
+        _ read: ConsumerGroupReadOptions, from first: EntryID, _ open: StreamGroupContext
     ) {
-        let pending = open.group.consumers[read.consumer]?.pending ?? EntryIDs()
+        let pending = open.group.consumers[read.consumer]?.pending ?? SortedEntryIDSet()
         let positions = pending.positions(from: first).prefix(read.count)
         writeStreamHeader(of: open.key, entries: positions.count)
         for id in positions.map({ pending[$0] }) {
             guard let entry = open.stream.entry(id), var delivery = open.group.delivery(of: id) else {
-                reply.array(2)
-                reply.bulk(id.text)
-                reply.nullArray()
+                reply.writeArrayHeader(2)
+                reply.writeBulk(id.text)
+                reply.writeNullArray()
                 continue
             }
-            write(entry)
+            writeStreamEntry(entry)
             (delivery.time, delivery.count) = (now, delivery.count &+ 1)
-            applyGroupChange(open, .delivery(id, delivery))
+            applyConsumerGroupChange(open, .delivery(id, delivery))
         }
     }
 
@@ -234,22 +238,23 @@ extension Keyspace {
         -> Bool
     {
         let start = reply.bytes.count
-        guard write(object, of: key, after: after, count: count) else { return false }
-        insertReplyHeader(1, at: start)
+        guard writeStreamEntries(object, of: key, after: after, count: count) else { return false }
+        insertReplyHeader(streamCount: 1, at: start)
         return true
     }
 
     /// Replies to a blocked XREADGROUP. Returns false if it must keep waiting.
-    mutating func serveBlockedRead(_ read: ConsumerGroupRead, from key: ByteString) -> Bool {
+    mutating func serveBlockedRead(_ read: ConsumerGroupReadOptions, from key: ByteString) -> Bool {
         let start = reply.bytes.count
-        if let index = find(key), case .stream(let object) = value(at: index), object.group(read.group) != nil
+        if let index = findItemIndex(key), case .stream(let object) = value(at: index),
+            object.consumerGroup(named: read.group) != nil
         {
-            guard deliver(read, of: key, object, after: .greatest) else { return false }
-            insertReplyHeader(1, at: start)
+            guard deliverToConsumer(read, of: key, object, after: .greatest) else { return false }
+            insertReplyHeader(streamCount: 1, at: start)
         } else {
             // The stream may still exist, because an expired key isn't removed while a background job has locked it.
             guard let error = missingGroupError(of: read.group, key, in: selected) else { return false }
-            reply.error(error.text)
+            reply.writeError(error.text)
         }
         return true
     }
@@ -259,7 +264,7 @@ extension Keyspace {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
             return RedisError(coded: "UNBLOCKED the stream key no longer exists")
         }
-        guard object.group(group) == nil else { return nil }
+        guard object.consumerGroup(named: group) == nil else { return nil }
         return RedisError(coded: "NOGROUP the consumer group this client was blocked on no longer exists")
     }
 }

@@ -16,7 +16,7 @@ extension Keyspace {
     // MARK: Lookup
 
     mutating func findStreamForRead(_ key: ByteString) throws(RedisError) -> StreamObject? {
-        guard let index = findForRead(key) else { return nil }
+        guard let index = findItemIndexForRead(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return object
     }
@@ -24,7 +24,7 @@ extension Keyspace {
     mutating func findStreamForWrite(
         _ key: ByteString
     ) throws(RedisError) -> (index: Int, object: StreamObject)? {
-        guard let index = find(key) else { return nil }
+        guard let index = findItemIndex(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
     }
@@ -49,18 +49,20 @@ extension Keyspace {
             throw RedisError("The ID specified in XADD must be greater than 0-0")
         }
         let found = try findStreamForWrite(key)
-        if found == nil, !makes { return reply.null() }
+        if found == nil, !makes { return reply.writeNull() }
         let object = found?.object ?? StreamObject()
-        let id = try newID(wanted, after: object.last, isNew: found == nil)
-        let index = found?.index ?? add(key, .stream(object))
+        let id = try nextStreamEntryID(wanted, after: object.last, isNewStream: found == nil)
+        let index = found?.index ?? addItem(key, .stream(object))
         let words = Array(arguments[(position + 1)...])
-        object.set(id, words)
-        record(.setEntry(mutationKey(key), id: id.bytes, StreamEntryCoding.packed(words)))
-        notify(.stream, "xadd", key)
-        if let trimming, trim(key, object, trimming) > 0 { notify(.stream, "xtrim", key) }
+        object.setEntry(id, fieldsAndValues: words)
+        record(.setEntry(mutationKey(key), id: id.bytes, StreamEntryCoding.encodeFields(words)))
+        notifyKeyEvent(.stream, "xadd", key)
+        if let trimming, trimStreamEntries(key, object, trimming) > 0 {
+            notifyKeyEvent(.stream, "xtrim", key)
+        }
         markChanged(at: index)
         markKeyReady(key)
-        reply.bulk(id.text)
+        reply.writeBulk(id.text)
     }
 
     private enum NewStreamID: Equatable {
@@ -77,13 +79,13 @@ extension Keyspace {
                 }
                 self = .within(milliseconds: milliseconds)
             } else {
-                self = .exact(try Keyspace.streamID(text, sequence: 0))
+                self = .exact(try Keyspace.parseStreamID(text, defaultSequence: 0))
             }
         }
     }
 
-    private func newID(
-        _ wanted: NewStreamID, after last: EntryID, isNew: Bool
+    private func nextStreamEntryID(
+        _ wanted: NewStreamID, after last: EntryID, isNewStream isNew: Bool
     ) throws(RedisError) -> EntryID {
         let small = RedisError(
             "The ID specified in XADD is equal or smaller than the target stream top item")
@@ -114,7 +116,7 @@ extension Keyspace {
 
     // MARK: Trimming
 
-    private struct TrimOptions {
+    private struct StreamTrimOptions {
         var least: EntryID?
         var count: Int?
         var isApproximate = false
@@ -127,8 +129,8 @@ extension Keyspace {
     ///   other argument is a syntax error.
     private func parseTrimOptions(
         _ index: inout Int, other: ((ByteString) -> Bool)? = nil
-    ) throws(RedisError) -> TrimOptions? {
-        var (trimming, isGiven) = (TrimOptions(), false)
+    ) throws(RedisError) -> StreamTrimOptions? {
+        var (trimming, isGiven) = (StreamTrimOptions(), false)
         while index < arguments.count {
             let isCount = arguments[index].equalsKeyword("maxlen")
             if isCount || arguments[index].equalsKeyword("minid"), index + 1 < arguments.count {
@@ -146,7 +148,7 @@ extension Keyspace {
                     guard count >= 0 else { throw RedisError("The MAXLEN argument must be >= 0.") }
                     trimming.count = Int(count)
                 } else {
-                    trimming.least = try Keyspace.streamID(arguments[index], sequence: 0)
+                    trimming.least = try Keyspace.parseStreamID(arguments[index], defaultSequence: 0)
                 }
             } else if arguments[index].equalsKeyword("limit"), index + 1 < arguments.count {
                 index += 1
@@ -171,7 +173,9 @@ extension Keyspace {
 
     /// Trims the stream, and returns the number of removed entries. Approximate trimming removes whole nodes, as if the stream
     /// had always been divided into nodes of `streamNodeEntries` entries.
-    private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: TrimOptions) -> Int {
+    private mutating func trimStreamEntries(
+        _ key: ByteString, _ object: StreamObject, _ trimming: StreamTrimOptions
+    ) -> Int {
         var excess = 0
         if let count = trimming.count { excess = max(object.count - count, 0) }
         if let least = trimming.least { excess = object.position(of: least) }
@@ -184,8 +188,8 @@ extension Keyspace {
                 excess = max(excess - (gone + excess) % streamNodeEntries, 0)
             }
         }
-        for _ in 0..<excess { removeEntry(object[0].id, of: key, object) }
-        if excess > 0 { noteRemovals(excess, of: key, object) }
+        for _ in 0..<excess { removeStreamEntry(object[0].id, of: key, object) }
+        if excess > 0 { recordStreamRemovals(excess, of: key, object) }
         return excess
     }
 
@@ -198,17 +202,17 @@ extension Keyspace {
         guard let trimming = try parseTrimOptions(&position), position == arguments.count else {
             throw .syntax
         }
-        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.integer(0) }
-        let count = trim(arguments[1], object, trimming)
+        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.writeInteger(0) }
+        let count = trimStreamEntries(arguments[1], object, trimming)
         if count > 0 {
             markChanged(at: index)
-            notify(.stream, "xtrim", arguments[1])
+            notifyKeyEvent(.stream, "xtrim", arguments[1])
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
     /// Removes an entry. The stream's last ID is preserved, even if it belongs to that entry.
-    private mutating func removeEntry(_ id: EntryID, of key: ByteString, _ object: StreamObject) {
+    private mutating func removeStreamEntry(_ id: EntryID, of key: ByteString, _ object: StreamObject) {
         if id == object.last || object.count == 1 {
             record(.setEntry(mutationKey(key), id: EntryID.least.bytes, object.last.bytes))
             object.setLastID(object.last)
@@ -217,12 +221,12 @@ extension Keyspace {
         record(.removeEntry(mutationKey(key), id: id.bytes))
         guard object.groups.values.contains(where: { $0.done[id] != nil }) else { return }
         for group in object.sortedGroups {
-            removeDoneRecord(id, StreamGroupContext(key: key, stream: object, group: group))
+            removeAcknowledgementRecord(id, StreamGroupContext(key: key, stream: object, group: group))
         }
     }
 
     /// Adds to the stream's count of removed entries. Does nothing if a replica runs release 0.1.0, which would lose the count.
-    private mutating func noteRemovals(
+    private mutating func recordStreamRemovals(
         _ count: Int, of key: ByteString, _ object: StreamObject, deleted: EntryID = .least
     ) {
         guard !strong.hasOlder else { return }
@@ -232,34 +236,36 @@ extension Keyspace {
         // Clean up the records left over when one replica acknowledged an entry while another removed it.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
-                removeDoneRecord(id, StreamGroupContext(key: key, stream: object, group: group))
+                removeAcknowledgementRecord(id, StreamGroupContext(key: key, stream: object, group: group))
             }
         }
     }
 
     mutating func deleteStreamEntries() throws(RedisError) {
-        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.integer(0) }
+        guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.writeInteger(0) }
         var ids: [EntryID] = []
-        for index in 2..<arguments.count { ids.append(try Keyspace.streamID(arguments[index], sequence: 0)) }
+        for index in 2..<arguments.count {
+            ids.append(try Keyspace.parseStreamID(arguments[index], defaultSequence: 0))
+        }
         var (count, highest) = (0, EntryID.least)
         for id in ids where object.contains(id) {
-            removeEntry(id, of: arguments[1], object)
+            removeStreamEntry(id, of: arguments[1], object)
             count = count + 1
             highest = max(highest, id)
         }
         if count > 0 {
-            noteRemovals(count, of: arguments[1], object, deleted: highest)
+            recordStreamRemovals(count, of: arguments[1], object, deleted: highest)
             markChanged(at: index)
-            notify(.stream, "xdel", arguments[1])
+            notifyKeyEvent(.stream, "xdel", arguments[1])
         }
-        reply.integer(count)
+        reply.writeInteger(count)
     }
 
-    mutating func setStreamID() throws(RedisError) {
-        func smaller(_ what: String, _ than: String) -> RedisError {
+    mutating func executeXSETID() throws(RedisError) {
+        func valueTooSmallError(_ what: String, _ than: String) -> RedisError {
             RedisError("The \(what) specified in XSETID is smaller than the \(than)")
         }
-        let id = try Keyspace.streamID(arguments[2], sequence: 0)
+        let id = try Keyspace.parseStreamID(arguments[2], defaultSequence: 0)
         var (added, deleted): (Int64?, EntryID) = (nil, .least)
         for index in stride(from: 3, to: arguments.count, by: 2) {
             guard index + 1 < arguments.count else { throw .syntax }
@@ -267,17 +273,19 @@ extension Keyspace {
                 added = try integerArgument(index + 1)
                 guard added ?? 0 >= 0 else { throw RedisError("entries_added must be positive") }
             } else if arguments[index].equalsKeyword("maxdeletedid") {
-                deleted = try Keyspace.streamID(arguments[index + 1], sequence: 0)
-                guard id >= deleted else { throw smaller("ID", "provided max_deleted_entry_id") }
+                deleted = try Keyspace.parseStreamID(arguments[index + 1], defaultSequence: 0)
+                guard id >= deleted else { throw valueTooSmallError("ID", "provided max_deleted_entry_id") }
             } else {
                 throw .syntax
             }
         }
         guard let (index, object) = try findStreamForWrite(arguments[1]) else { throw .noKey }
         if object.count > 0, id < object[object.count - 1].id {
-            throw smaller("ID", "target stream top item")
+            throw valueTooSmallError("ID", "target stream top item")
         }
-        if let added, added < object.count { throw smaller("entries_added", "target stream length") }
+        if let added, added < object.count {
+            throw valueTooSmallError("entries_added", "target stream length")
+        }
         object.setLastID(id)
         record(.setEntry(mutationKey(arguments[1]), id: EntryID.least.bytes, id.bytes))
         if added != nil || deleted != .least, !strong.hasOlder {
@@ -286,14 +294,14 @@ extension Keyspace {
             record(object.removalCountersMutation(of: mutationKey(arguments[1])))
         }
         markChanged(at: index)
-        notify(.stream, "xsetid", arguments[1])
-        reply.ok()
+        notifyKeyEvent(.stream, "xsetid", arguments[1])
+        reply.writeOK()
     }
 
     // MARK: Reading
 
     mutating func countStreamEntries() throws(RedisError) {
-        reply.integer(try findStreamForRead(arguments[1])?.count ?? 0)
+        reply.writeInteger(try findStreamForRead(arguments[1])?.count ?? 0)
     }
 
     mutating func replyWithStreamRange(reversed: Bool) throws(RedisError) {
@@ -304,32 +312,33 @@ extension Keyspace {
             guard index + 1 < arguments.count, arguments[index].equalsKeyword("count") else { throw .syntax }
             most = Int(max(try integerArgument(index + 1), 0))
         }
-        guard let object = try findStreamForRead(arguments[1]) else { return reply.emptyArray() }
-        if most == 0 { return reply.nullArray() }
-        guard start <= end else { return reply.emptyArray() }
+        guard let object = try findStreamForRead(arguments[1]) else { return reply.writeEmptyArray() }
+        if most == 0 { return reply.writeNullArray() }
+        guard start <= end else { return reply.writeEmptyArray() }
         let first = object.position(of: start)
         let past = end.next.map { object.position(of: $0) } ?? object.count
         let positions =
             reversed ? Array((first..<past).suffix(most).reversed()) : Array((first..<past).prefix(most))
-        reply.array(positions.count)
-        for position in positions { write(object[position]) }
+        reply.writeArrayHeader(positions.count)
+        for position in positions { writeStreamEntry(object[position]) }
     }
 
-    mutating func write(_ entry: StreamObject.Entry) {
-        reply.array(2)
-        reply.bulk(entry.id.text)
-        reply.array(entry.words.count)
-        for word in entry.words { reply.bulk(word) }
+    mutating func writeStreamEntry(_ entry: StreamObject.Entry) {
+        reply.writeArrayHeader(2)
+        reply.writeBulk(entry.id.text)
+        reply.writeArrayHeader(entry.words.count)
+        for word in entry.words { reply.writeBulk(word) }
     }
 
     /// Parses a bound of XRANGE: an id, an exclusive id, `-` or `+`.
     func parseStreamBound(_ index: Int, isStart: Bool) throws(RedisError) -> EntryID {
         let text = arguments[index]
         guard text.first == UInt8(ascii: "(") else {
-            return try Keyspace.streamID(text, sequence: isStart ? 0 : .max, knowsEnds: true)
+            return try Keyspace.parseStreamID(
+                text, defaultSequence: isStart ? 0 : .max, allowsMinAndMax: true)
         }
-        let id = try Keyspace.streamID(
-            ByteString(Array(text.bytes.dropFirst())), sequence: isStart ? 0 : .max)
+        let id = try Keyspace.parseStreamID(
+            ByteString(Array(text.bytes.dropFirst())), defaultSequence: isStart ? 0 : .max)
         guard let inner = isStart ? id.next : id.previous else {
             throw RedisError("invalid \(isStart ? "start" : "end") ID for the interval")
         }
@@ -340,8 +349,8 @@ extension Keyspace {
 
     /// Parses a stream ID of the form `ms-seq`. `ms` alone gets the given sequence. If `knowsEnds` is true, `-` and `+` are the
     /// least and greatest IDs.
-    static func streamID(
-        _ text: ByteString, sequence: UInt64, knowsEnds: Bool = false
+    static func parseStreamID(
+        _ text: ByteString, defaultSequence sequence: UInt64, allowsMinAndMax knowsEnds: Bool = false
     ) throws(RedisError) -> EntryID {
         let bytes = text.bytes
         if bytes == [UInt8(ascii: "-")], knowsEnds { return .least }

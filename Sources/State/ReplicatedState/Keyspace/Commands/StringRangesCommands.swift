@@ -1,37 +1,37 @@
 // Strings as bytes: APPEND, GETRANGE, SETRANGE, STRLEN, LCS (t_string.c).
 
 extension Keyspace {
-    mutating func append() throws(RedisError) {
+    mutating func executeAPPEND() throws(RedisError) {
         let key = arguments[1]
         let more = arguments[2]
-        guard let index = find(key) else {
-            add(key, Value(string: more))
+        guard let index = findItemIndex(key) else {
+            addItem(key, Value(string: more))
             record(.editString(mutationKey(key), more))
-            notify(.string, "append", key)
-            return reply.integer(more.count)
+            notifyKeyEvent(.string, "append", key)
+            return reply.writeInteger(more.count)
         }
         guard let length = value(at: index).stringLength else { throw .wrongType }
         guard length + more.count <= settings.stringBytesMaximum else { throw .tooLong }
         let whole = editString(at: index) { $0.append(contentsOf: more.bytes) }
         record(.editString(mutationKey(key), whole))
-        notify(.string, "append", key)
-        reply.integer(whole.count)
+        notifyKeyEvent(.string, "append", key)
+        reply.writeInteger(whole.count)
     }
 
-    mutating func setRange() throws(RedisError) {
+    mutating func executeSETRANGE() throws(RedisError) {
         let offset = try integerArgument(2)
         guard offset >= 0 else { throw RedisError("offset is out of range") }
         let key = arguments[1]
         let piece = arguments[3]
-        let existing = find(key)
+        let existing = findItemIndex(key)
         var length = 0
         if let existing {
             guard let count = value(at: existing).stringLength else { throw .wrongType }
             length = count
         }
-        guard piece.count > 0 else { return reply.integer(length) }
+        guard piece.count > 0 else { return reply.writeInteger(length) }
         guard offset <= settings.stringBytesMaximum - piece.count else { throw .tooLong }
-        let index = existing ?? add(key, .raw(.empty))
+        let index = existing ?? addItem(key, .raw(.empty))
         let start = Int(offset)
         let whole = editString(at: index) { bytes in
             if bytes.count < start + piece.count {
@@ -40,15 +40,15 @@ extension Keyspace {
             bytes.replaceSubrange(start..<start + piece.count, with: piece.bytes)
         }
         record(.editString(mutationKey(key), whole))
-        notify(.string, "setrange", key)
-        reply.integer(whole.count)
+        notifyKeyEvent(.string, "setrange", key)
+        reply.writeInteger(whole.count)
     }
 
     /// Modifies a string's bytes, in place unless they are shared, and returns the new string.
     ///
     /// - Parameter notes: whether to mark the key as changed. If false, call `markChanged` afterwards if the bytes have changed.
     mutating func editString(
-        at index: Int, notes: Bool = true, _ change: (inout [UInt8]) -> Void
+        at index: Int, marksChanged notes: Bool = true, _ change: (inout [UInt8]) -> Void
     ) -> ByteString {
         var whole = value(at: index).string ?? .empty
         databases[selected].items[index].value.value = .integer(0)
@@ -59,26 +59,28 @@ extension Keyspace {
     }
 
     mutating func replyWithStringLength() throws(RedisError) {
-        guard let index = findForRead(arguments[1]) else { return reply.integer(0) }
+        guard let index = findItemIndexForRead(arguments[1]) else { return reply.writeInteger(0) }
         guard let length = value(at: index).stringLength else { throw .wrongType }
-        reply.integer(length)
+        reply.writeInteger(length)
     }
 
-    mutating func getRange() throws(RedisError) {
+    mutating func executeGETRANGE() throws(RedisError) {
         let start = try integerArgument(2)
         let end = try integerArgument(3)
-        guard let string = try findStringForRead(arguments[1]) else { return reply.bulk(ByteString.empty) }
-        if start < 0, end < 0, start > end { return reply.bulk(ByteString.empty) }
+        guard let string = try findStringForRead(arguments[1]) else {
+            return reply.writeBulk(ByteString.empty)
+        }
+        if start < 0, end < 0, start > end { return reply.writeBulk(ByteString.empty) }
         let count = Int64(string.count)
         let first = max(start < 0 ? start &+ count : start, 0)
         let last = min(max(end < 0 ? end &+ count : end, 0), count - 1)
-        guard first <= last else { return reply.bulk(ByteString.empty) }
+        guard first <= last else { return reply.writeBulk(ByteString.empty) }
         string.withUnsafeBytes {
-            reply.bulk(UnsafeRawBufferPointer(rebasing: $0[Int(first)...Int(last)]))
+            reply.writeBulk(UnsafeRawBufferPointer(rebasing: $0[Int(first)...Int(last)]))
         }
     }
 
-    mutating func longestCommonSubsequence() throws(RedisError) {
+    mutating func executeLCS() throws(RedisError) {
         let values = (findValueForRead(arguments[1]), findValueForRead(arguments[2]))
         let notStrings = RedisError("The specified keys must contain string values")
         if let value = values.0, value.kind != .string { throw notStrings }
@@ -115,23 +117,23 @@ extension Keyspace {
                 "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         }
         let common = CommonSubsequence(a, b)
-        if wantsLength { return reply.integer(common.length) }
-        guard wantsRanges else { return reply.bulk(ByteString(common.backtrack().bytes)) }
-        let ranges = common.backtrack().ranges.filter { $0.count >= least }
-        reply.map(2)
-        reply.bulk("matches")
-        reply.array(ranges.count)
+        if wantsLength { return reply.writeInteger(common.length) }
+        guard wantsRanges else { return reply.writeBulk(ByteString(common.reconstructSubsequence().bytes)) }
+        let ranges = common.reconstructSubsequence().ranges.filter { $0.count >= least }
+        reply.writeMapHeader(2)
+        reply.writeBulk("matches")
+        reply.writeArrayHeader(ranges.count)
         for range in ranges {
-            reply.array(wantsLengths ? 3 : 2)
+            reply.writeArrayHeader(wantsLengths ? 3 : 2)
             for start in [range.a, range.b] {
-                reply.array(2)
-                reply.integer(start)
-                reply.integer(start + range.count - 1)
+                reply.writeArrayHeader(2)
+                reply.writeInteger(start)
+                reply.writeInteger(start + range.count - 1)
             }
-            if wantsLengths { reply.integer(range.count) }
+            if wantsLengths { reply.writeInteger(range.count) }
         }
-        reply.bulk("len")
-        reply.integer(common.length)
+        reply.writeBulk("len")
+        reply.writeInteger(common.length)
     }
 }
 
@@ -139,7 +141,7 @@ extension Value {
     /// A string's length in bytes; nil for other types.
     var stringLength: Int? {
         switch self {
-        case .integer(let number): DecimalText.width(of: number)
+        case .integer(let number): DecimalText.characterCount(of: number)
         case .text(let text), .raw(let text): text.count
         case .list, .hash, .set, .sorted, .stream: nil
         }
@@ -169,36 +171,36 @@ private struct CommonSubsequence {
 
     var length: Int { Int(lengths[lengths.count - 1]) }
 
-    private func length(_ i: Int, _ j: Int) -> UInt32 { lengths[i * (b.count + 1) + j] }
+    private func lengthForPrefixes(_ i: Int, _ j: Int) -> UInt32 { lengths[i * (b.count + 1) + j] }
 
-    struct Range {
+    struct MatchRange {
         var a: Int
         var b: Int
         var count: Int
     }
 
     /// Backtracks from the end of both strings, as Redis does, so that ties between equally long subsequences resolve in the same way.
-    func backtrack() -> (bytes: [UInt8], ranges: [Range]) {
+    func reconstructSubsequence() -> (bytes: [UInt8], ranges: [MatchRange]) {
         var i = a.count
         var j = b.count
         var bytes: [UInt8] = []
-        var ranges: [Range] = []
-        var open: Range?
+        var ranges: [MatchRange] = []
+        var open: MatchRange?
         while i > 0, j > 0 {
             if a[i - 1] == b[j - 1] {
                 bytes.append(a[i - 1])
                 if let range = open, range.a == i, range.b == j {
-                    open = Range(a: i - 1, b: j - 1, count: range.count + 1)
+                    open = MatchRange(a: i - 1, b: j - 1, count: range.count + 1)
                 } else {
                     if let range = open { ranges.append(range) }
-                    open = Range(a: i - 1, b: j - 1, count: 1)
+                    open = MatchRange(a: i - 1, b: j - 1, count: 1)
                 }
                 i -= 1
                 j -= 1
             } else {
                 if let range = open { ranges.append(range) }
                 open = nil
-                if length(i - 1, j) > length(i, j - 1) { i -= 1 } else { j -= 1 }
+                if lengthForPrefixes(i - 1, j) > lengthForPrefixes(i, j - 1) { i -= 1 } else { j -= 1 }
             }
         }
         if let range = open { ranges.append(range) }

@@ -3,71 +3,71 @@
 import Primitives
 
 extension Keyspace {
-    mutating func get() throws(RedisError) {
-        guard let index = findForRead(arguments[1]) else { return reply.null() }
-        try write(stringAt: index)
+    mutating func executeGET() throws(RedisError) {
+        guard let index = findItemIndexForRead(arguments[1]) else { return reply.writeNull() }
+        try replyWithString(at: index)
     }
 
-    private mutating func write(stringAt index: Int) throws(RedisError) {
+    private mutating func replyWithString(at index: Int) throws(RedisError) {
         switch databases[selected].items[index].value.value {
-        case .integer(let number): reply.bulk(integer: number)
-        case .text(let text), .raw(let text): reply.bulk(text)
+        case .integer(let number): reply.writeBulk(integer: number)
+        case .text(let text), .raw(let text): reply.writeBulk(text)
         case .list, .hash, .set, .sorted, .stream: throw .wrongType
         }
     }
 
-    mutating func set() throws(RedisError) {
+    mutating func executeSET() throws(RedisError) {
         if arguments.count == 3 {
             // Swap the arguments out instead of copying them, to avoid reference counting.
             var key = ByteString.empty
             var value = ByteString.empty
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
-            store(value, under: key, at: find(key))
+            storeString(value, under: key, at: findItemIndex(key))
             // Swap the arguments back, because MONITOR and the slow log read them afterwards.
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
-            return reply.ok()
+            return reply.writeOK()
         }
-        let options = arguments.count > 3 ? try parseSetOptions(from: 3, isGet: false) : SetOptions()
-        let expiry = try options.expiry(at: now, for: "set")
+        let options = arguments.count > 3 ? try parseSetOptions(from: 3, isGetEx: false) : SetCommandOptions()
+        let expiry = try options.expiryTime(now: now, commandName: "set")
         let key = arguments[1]
-        let existing = options.returnsOld ? findForRead(key) : find(key)
+        let existing = options.returnsOld ? findItemIndexForRead(key) : findItemIndex(key)
         var old: Value?
         if options.returnsOld, let existing {
             old = value(at: existing)
             guard old?.kind == .string else { throw .wrongType }
         }
         if options.onlyNew && existing != nil || options.onlyExisting && existing == nil {
-            if options.returnsOld { return write(old) }
-            return reply.null()
+            if options.returnsOld { return replyWithStringOrNull(old) }
+            return reply.writeNull()
         }
-        let index = store(arguments[2], under: key, at: existing, keepingExpiry: options.keepsExpiry)
+        let index = storeString(arguments[2], under: key, at: existing, keepingExpiry: options.keepsExpiry)
         if let expiry {
             setExpiry(key, at: index, expiry)
-            notify(.generic, "expire", key)
+            notifyKeyEvent(.generic, "expire", key)
         }
-        if options.returnsOld { write(old) } else { reply.ok() }
+        if options.returnsOld { replyWithStringOrNull(old) } else { reply.writeOK() }
     }
 
-    private mutating func write(_ string: Value?) {
-        guard let bytes = string?.string else { return reply.null() }
-        reply.bulk(bytes)
+    private mutating func replyWithStringOrNull(_ string: Value?) {
+        guard let bytes = string?.string else { return reply.writeNull() }
+        reply.writeBulk(bytes)
     }
 
     /// Stores a string under `key` as SET does, replacing a value of any type. Returns the item's index.
     @discardableResult
-    mutating func store(
+    mutating func storeString(
         _ bytes: ByteString, under key: ByteString, at existing: Int?, keepingExpiry: Bool = false
     ) -> Int {
         guard let existing else {
             record(.setString(mutationKey(key), bytes))
-            let index = add(key, Value(string: bytes))
-            noteMutationPosition(index)
-            notify(.string, "set", key)
+            let index = addItem(key, Value(string: bytes))
+            recordMutationItemIndex(index)
+            notifyKeyEvent(.string, "set", key)
             return index
         }
-        let old = databases[selected].items[existing].replaceString(
+        let old = databases[selected].items[existing].replaceWithString(
             bytes, at: now, hasReplicas: settings.hasReplicas)
         adjustFootprint(by: old.growth)
         if let other = old.otherKind { freeInBackgroundIfLarge(other, elements: other.storedElementCount) }
@@ -78,9 +78,9 @@ extension Keyspace {
             markKeyReady(key)
         }
         record(.setString(stored, bytes))
-        noteMutationPosition(existing)
+        recordMutationItemIndex(existing)
         markChanged(key)
-        notify(.string, "set", key)
+        notifyKeyEvent(.string, "set", key)
         if old.expiry != Item.never {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
@@ -92,87 +92,88 @@ extension Keyspace {
         return existing
     }
 
-    private mutating func noteMutationPosition(_ index: Int) {
+    private mutating func recordMutationItemIndex(_ index: Int) {
         if mutationPositions.count &+ 1 == mutations.count { mutationPositions.append(index) }
     }
 
-    mutating func setIfAbsent() throws(RedisError) {
-        guard find(arguments[1]) == nil else { return reply.integer(0) }
-        store(arguments[2], under: arguments[1], at: nil)
-        reply.integer(1)
+    mutating func executeSETNX() throws(RedisError) {
+        guard findItemIndex(arguments[1]) == nil else { return reply.writeInteger(0) }
+        storeString(arguments[2], under: arguments[1], at: nil)
+        reply.writeInteger(1)
     }
 
-    mutating func setWithExpiry(milliseconds: Bool) throws(RedisError) {
-        let options = SetOptions(amount: arguments[2], isMilliseconds: milliseconds)
-        let expiry = try options.expiry(at: now, for: commandName)
-        let index = store(arguments[3], under: arguments[1], at: find(arguments[1]))
+    mutating func executeSETEX(milliseconds: Bool) throws(RedisError) {
+        let options = SetCommandOptions(amount: arguments[2], isMilliseconds: milliseconds)
+        let expiry = try options.expiryTime(now: now, commandName: commandName)
+        let index = storeString(arguments[3], under: arguments[1], at: findItemIndex(arguments[1]))
         if let expiry {
             setExpiry(arguments[1], at: index, expiry)
-            notify(.generic, "expire", arguments[1])
+            notifyKeyEvent(.generic, "expire", arguments[1])
         }
-        reply.ok()
+        reply.writeOK()
     }
 
-    mutating func getAndSet() throws(RedisError) {
-        let index = findForRead(arguments[1])
-        if let index { try write(stringAt: index) } else { reply.null() }
-        store(arguments[2], under: arguments[1], at: index)
+    mutating func executeGETSET() throws(RedisError) {
+        let index = findItemIndexForRead(arguments[1])
+        if let index { try replyWithString(at: index) } else { reply.writeNull() }
+        storeString(arguments[2], under: arguments[1], at: index)
     }
 
-    mutating func getAndDelete() throws(RedisError) {
-        guard let index = findForRead(arguments[1]) else { return reply.null() }
-        try write(stringAt: index)
-        remove(arguments[1], at: index, as: .delete(mutationKey(arguments[1])))
-        notify(.generic, "del", arguments[1])
+    mutating func executeGETDEL() throws(RedisError) {
+        guard let index = findItemIndexForRead(arguments[1]) else { return reply.writeNull() }
+        try replyWithString(at: index)
+        removeItem(arguments[1], at: index, recording: .delete(mutationKey(arguments[1])))
+        notifyKeyEvent(.generic, "del", arguments[1])
     }
 
-    mutating func getAndExpire() throws(RedisError) {
-        let options = try parseSetOptions(from: 2, isGet: true)
-        guard let index = findForRead(arguments[1]) else { return reply.null() }
+    mutating func executeGETEX() throws(RedisError) {
+        let options = try parseSetOptions(from: 2, isGetEx: true)
+        guard let index = findItemIndexForRead(arguments[1]) else { return reply.writeNull() }
         guard value(at: index).kind == .string else { throw .wrongType }
-        let expiry = try options.expiry(at: now, for: "getex")
-        try write(stringAt: index)
+        let expiry = try options.expiryTime(now: now, commandName: "getex")
+        try replyWithString(at: index)
         if let expiry {
             if options.isAbsolute, expiry < now {
-                remove(arguments[1], at: index, as: .delete(mutationKey(arguments[1])))
-                notify(.generic, "del", arguments[1])
+                removeItem(arguments[1], at: index, recording: .delete(mutationKey(arguments[1])))
+                notifyKeyEvent(.generic, "del", arguments[1])
             } else {
                 setExpiry(arguments[1], at: index, expiry)
                 markChanged(at: index)
-                notify(.generic, "expire", arguments[1])
+                notifyKeyEvent(.generic, "expire", arguments[1])
             }
         } else if options.persists, item(at: index).expiry != Item.never {
             setExpiry(arguments[1], at: index, Item.never)
             markChanged(at: index)
-            notify(.generic, "persist", arguments[1])
+            notifyKeyEvent(.generic, "persist", arguments[1])
         }
     }
 
     // MARK: Many keys
 
-    mutating func getMany() {
-        reply.array(arguments.count - 1)
-        for index in 1..<arguments.count { write(findValueForRead(arguments[index])) }
+    mutating func executeMGET() {
+        reply.writeArrayHeader(arguments.count - 1)
+        for index in 1..<arguments.count { replyWithStringOrNull(findValueForRead(arguments[index])) }
     }
 
-    mutating func setMany(onlyNew: Bool) throws(RedisError) {
+    mutating func executeMSET(onlyNew: Bool) throws(RedisError) {
         guard arguments.count % 2 == 1 else { throw .wrongArgumentCount(commandName) }
         if onlyNew {
-            for index in stride(from: 1, to: arguments.count, by: 2) where find(arguments[index]) != nil {
-                return reply.integer(0)
+            for index in stride(from: 1, to: arguments.count, by: 2)
+            where findItemIndex(arguments[index]) != nil {
+                return reply.writeInteger(0)
             }
         }
         for index in stride(from: 1, to: arguments.count, by: 2) {
-            store(arguments[index + 1], under: arguments[index], at: find(arguments[index]))
+            storeString(arguments[index + 1], under: arguments[index], at: findItemIndex(arguments[index]))
         }
-        if onlyNew { reply.integer(1) } else { reply.ok() }
+        if onlyNew { reply.writeInteger(1) } else { reply.writeOK() }
     }
 
     // MARK: Numbers
 
-    mutating func increment(by amount: Int64) throws(RedisError) {
+    mutating func incrementKey(by amount: Int64) throws(RedisError) {
         let key = arguments[1]
-        let index = find(key)
+        let index = findItemIndex(key)
         var old: Int64 = 0
         if let index {
             guard let string = value(at: index).number else { throw .wrongType }
@@ -181,21 +182,21 @@ extension Keyspace {
         }
         let (sum, over) = old.addingReportingOverflow(amount)
         if over { throw .overflow }
-        if let index { replace(at: index, .integer(sum)) } else { add(key, .integer(sum)) }
+        if let index { replaceValue(at: index, .integer(sum)) } else { addItem(key, .integer(sum)) }
         record(.addToString(mutationKey(key), amount))
-        notify(.string, "incrby", key)
-        reply.integer(sum)
+        notifyKeyEvent(.string, "incrby", key)
+        reply.writeInteger(sum)
     }
 
-    mutating func incrementByArgument(isNegative: Bool) throws(RedisError) {
+    mutating func executeINCRBY(isDecrement isNegative: Bool) throws(RedisError) {
         let amount = try integerArgument(2)
         if isNegative, amount == .min { throw RedisError("decrement would overflow") }
-        try increment(by: isNegative ? -amount : amount)
+        try incrementKey(by: isNegative ? -amount : amount)
     }
 
-    mutating func incrementByFloat() throws(RedisError) {
+    mutating func executeINCRBYFLOAT() throws(RedisError) {
         let key = arguments[1]
-        let index = find(key)
+        let index = findItemIndex(key)
         var old = ExtendedDouble.zero
         if let index {
             guard let string = value(at: index).string else { throw .wrongType }
@@ -206,10 +207,10 @@ extension Keyspace {
         let sum = old + amount
         guard sum.isFinite else { throw .notFinite }
         let text = sum.text
-        if let index { replace(at: index, .text(text)) } else { add(key, .text(text)) }
+        if let index { replaceValue(at: index, .text(text)) } else { addItem(key, .text(text)) }
         record(.setString(mutationKey(key), text))
-        notify(.string, "incrbyfloat", key)
-        reply.bulk(text)
+        notifyKeyEvent(.string, "incrbyfloat", key)
+        reply.writeBulk(text)
     }
 }
 
@@ -218,7 +219,7 @@ extension HashTable.Entry where Value == Keyspace.Item {
     ///
     /// All steps are in this single method for speed: each access from the keyspace to an item performs uniqueness checks on
     /// three arrays.
-    fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
+    fileprivate mutating func replaceWithString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {
         let otherKind = value.value.kind == .string ? nil : value.value
@@ -241,7 +242,7 @@ extension Value {
 }
 
 /// The options of SET and GETEX.
-struct SetOptions {
+struct SetCommandOptions {
     var onlyNew = false
     var onlyExisting = false
     var returnsOld = false
@@ -253,7 +254,7 @@ struct SetOptions {
     var isAbsolute = false
 
     /// Returns the expiry time that the options specify, in milliseconds since 1970, or nil if they specify none.
-    func expiry(at now: Int64, for command: String) throws(RedisError) -> Int64? {
+    func expiryTime(now: Int64, commandName command: String) throws(RedisError) -> Int64? {
         guard let amount else { return nil }
         guard var time = amount.integer else { throw .notInteger }
         guard time > 0 else { throw .invalidExpireTime(command) }
@@ -270,8 +271,8 @@ struct SetOptions {
 }
 
 extension Keyspace {
-    func parseSetOptions(from start: Int, isGet: Bool) throws(RedisError) -> SetOptions {
-        var options = SetOptions()
+    func parseSetOptions(from start: Int, isGetEx isGet: Bool) throws(RedisError) -> SetCommandOptions {
+        var options = SetCommandOptions()
         var position = start
         while position < arguments.count {
             let word = arguments[position]
@@ -286,7 +287,9 @@ extension Keyspace {
                 options.keepsExpiry = true
             } else if isGet, word.equalsKeyword("persist"), options.amount == nil, !options.keepsExpiry {
                 options.persists = true
-            } else if let next, let unit = SetOptions.expiryUnit(word), options.allowsExpiryUnit(unit) {
+            } else if let next, let unit = SetCommandOptions.parseExpiryUnit(word),
+                options.allowsExpiryUnit(unit)
+            {
                 (options.isMilliseconds, options.isAbsolute) = unit
                 options.amount = next
                 position += 1
@@ -299,14 +302,14 @@ extension Keyspace {
     }
 }
 
-extension SetOptions {
+extension SetCommandOptions {
     /// Returns whether an expiry option with this unit is allowed. It may be repeated only with the same unit, and excludes
     /// KEEPTTL and PERSIST.
     func allowsExpiryUnit(_ unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
         !keepsExpiry && !persists && (amount == nil || unit == (isMilliseconds, isAbsolute))
     }
 
-    static func expiryUnit(_ word: ByteString) -> (isMilliseconds: Bool, isAbsolute: Bool)? {
+    static func parseExpiryUnit(_ word: ByteString) -> (isMilliseconds: Bool, isAbsolute: Bool)? {
         if word.equalsKeyword("ex") { return (false, false) }
         if word.equalsKeyword("px") { return (true, false) }
         if word.equalsKeyword("exat") { return (false, true) }

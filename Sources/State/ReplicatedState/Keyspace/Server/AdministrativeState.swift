@@ -4,8 +4,8 @@ import Primitives
 final class AdministrativeState {
     // MARK: State loaded from the catalog
 
-    /// The ACL users by name. The default user is included only while it differs from `AccessUser.unrestricted`.
-    var users: [ByteString: AccessUser] = [:]
+    /// The ACL users by name. The default user is included only while it differs from `ACLUser.unrestricted`.
+    var users: [ByteString: ACLUser] = [:]
     var hasHadUsers = false
     var libraries: [ByteString: ScriptLibrary] = [:]
     /// The functions by lower-case name.
@@ -14,11 +14,11 @@ final class AdministrativeState {
     // MARK: Local state that is neither replicated nor saved
 
     /// The entries of ACL LOG, newest first.
-    var denials: [AccessLogEntry] = []
+    var denials: [ACLLogEntry] = []
     /// The entries of SLOWLOG, newest last.
-    var slowCalls: [SlowCall] = []
+    var slowCalls: [SlowLogEntry] = []
     var slowCallCount = 0
-    var latencies: [String: LatencyEvent] = [:]
+    var latencies: [String: LatencyHistory] = [:]
     var monitors: [ClientID] = []
     /// The output to send to MONITOR clients once the current request is answered.
     var monitorLines: [UInt8] = []
@@ -52,7 +52,7 @@ extension StateServer {
     }
 
     /// Updates the flags that every command checks, from the users, monitors, pause and settings.
-    mutating func updateCommandGuards() {
+    mutating func updateCommandCheckFlags() {
         let isMonitored = !administration.monitors.isEmpty
         // Keep checking permissions once any user has existed, because a request may be in flight when the last user is removed.
         if !administration.users.isEmpty { administration.hasHadUsers = true }
@@ -64,7 +64,7 @@ extension StateServer {
     }
 
     /// Handles the `alarm` timer: ends an expired CLIENT PAUSE, and closes idle connections.
-    mutating func handleAlarm() {
+    mutating func handlePauseAndIdleTimer() {
         if let pause = administration.pause, pause.end <= now.monotonic { endPause() }
         if let look = administration.nextIdleLook, look <= now.monotonic {
             administration.nextIdleLook = now.monotonic + .seconds(1)
@@ -77,6 +77,6 @@ extension StateServer {
                 closeAfterOutput(client)
             }
         }
-        updateCommandGuards()
+        updateCommandCheckFlags()
     }
 }

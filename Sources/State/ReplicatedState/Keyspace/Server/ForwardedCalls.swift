@@ -18,31 +18,31 @@ package struct ForwardedCalls: Hashable, Sendable {
     package var calls: [Call]
 
     func encode(into out: inout CompactWriter) {
-        out.byte(version)
-        out.byte(UInt8(truncatingIfNeeded: database))
-        out.unsigned(UInt64(calls.count))
+        out.writeByte(version)
+        out.writeByte(UInt8(truncatingIfNeeded: database))
+        out.writeVarint(UInt64(calls.count))
         for call in calls {
-            out.byte(call.transaction == nil ? 0 : call.isDisturbed ? 3 : 1)
+            out.writeByte(call.transaction == nil ? 0 : call.isDisturbed ? 3 : 1)
             out.writeStrings(call.words)
             guard let transaction = call.transaction else { continue }
-            out.unsigned(UInt64(transaction.count))
+            out.writeVarint(UInt64(transaction.count))
             for words in transaction { out.writeStrings(words) }
         }
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        version = try reader.byte()
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        version = try reader.readByte()
         guard version == 2 || version == 3 else { throw .unknown(what: "RESP", value: UInt64(version)) }
-        database = try reader.readDatabase()
+        database = try reader.readDatabaseNumber()
         calls = []
-        for _ in 0..<(try reader.count(of: "calls", least: 2)) {
-            let flags = try reader.readFlags(2)
+        for _ in 0..<(try reader.readItemCount(of: "calls", minimumItemSize: 2)) {
+            let flags = try reader.readFlags(bitCount: 2)
             guard flags != 2 else { throw .unknown(what: "flags", value: 2) }
             var call = Call(words: try reader.readStrings())
             call.isDisturbed = flags == 3
             if flags > 0 {
                 var transaction: [[ByteString]] = []
-                for _ in 0..<(try reader.count(of: "calls")) {
+                for _ in 0..<(try reader.readItemCount(of: "calls")) {
                     transaction.append(try reader.readCommandWords())
                 }
                 call.transaction = transaction
@@ -77,31 +77,31 @@ package struct ForwardedCallsReply: Hashable, Sendable {
     package var waiting: BlockedCall?
 
     func encode(into out: inout CompactWriter) {
-        out.byte(waiting == nil ? 0 : 1)
-        out.byte(UInt8(truncatingIfNeeded: database))
-        out.unsigned(UInt64(replies.count))
+        out.writeByte(waiting == nil ? 0 : 1)
+        out.writeByte(UInt8(truncatingIfNeeded: database))
+        out.writeVarint(UInt64(replies.count))
         for reply in replies {
-            out.unsigned(UInt64(reply.count))
+            out.writeVarint(UInt64(reply.count))
             out.bytes += reply
         }
         guard let waiting else { return }
         out.writeStrings(waiting.keys)
-        out.byte(waiting.kind.rawValue)
-        out.unsigned(UInt64(waiting.timeout))
+        out.writeByte(waiting.kind.rawValue)
+        out.writeVarint(UInt64(waiting.timeout))
     }
 
-    init(from reader: inout CompactReader) throws(CompactError) {
-        let waits = try reader.readFlags(1) == 1
-        database = try reader.readDatabase()
+    init(from reader: inout CompactReader) throws(CompactDecodingError) {
+        let waits = try reader.readFlags(bitCount: 1) == 1
+        database = try reader.readDatabaseNumber()
         replies = []
-        for _ in 0..<(try reader.count(of: "replies")) {
-            replies.append(try reader.readBytes(try reader.count(of: "bytes")))
+        for _ in 0..<(try reader.readItemCount(of: "replies")) {
+            replies.append(try reader.readBytes(try reader.readItemCount(of: "bytes")))
         }
         guard waits else { return }
         let keys = try reader.readStrings()
-        let code = try reader.byte()
+        let code = try reader.readByte()
         guard let kind = Value.Kind(rawValue: code) else { throw .unknown(what: "type", value: UInt64(code)) }
-        let timeout = try reader.unsigned()
+        let timeout = try reader.readVarint()
         waiting = BlockedCall(keys: keys, kind: kind, timeout: Int64(clamping: timeout))
     }
 
@@ -113,21 +113,21 @@ package struct ForwardedCallsReply: Hashable, Sendable {
 
 extension CompactWriter {
     mutating func writeStrings(_ strings: some Collection<ByteString>) {
-        unsigned(UInt64(strings.count))
-        for string in strings { self.string(string) }
+        writeVarint(UInt64(strings.count))
+        for string in strings { self.writeString(string) }
     }
 }
 
 extension CompactReader {
-    fileprivate mutating func readDatabase() throws(CompactError) -> Int {
-        let database = Int(try byte())
+    fileprivate mutating func readDatabaseNumber() throws(CompactDecodingError) -> Int {
+        let database = Int(try readByte())
         guard database < Limits.stateDatabases else {
             throw .unknown(what: "database", value: UInt64(database))
         }
         return database
     }
 
-    fileprivate mutating func readCommandWords() throws(CompactError) -> [ByteString] {
+    fileprivate mutating func readCommandWords() throws(CompactDecodingError) -> [ByteString] {
         let words = try readStrings()
         guard !words.isEmpty else { throw .notCanonical(at: offset) }
         return words

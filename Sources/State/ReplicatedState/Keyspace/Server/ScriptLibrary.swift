@@ -5,7 +5,7 @@ struct ScriptLibrary {
         let name: ByteString
         let description: ByteString?
         let flags: [ByteString]
-        let header: ScriptHeader
+        let header: ScriptShebang
     }
 
     let name: ByteString
@@ -23,7 +23,7 @@ struct ScriptLibrary {
         for index in stride(from: 1, to: words.count, by: 3) {
             let text = words[index + 1].bytes
             let flags = words[index + 2].bytes
-            guard let header = try? ScriptHeader(flags: flags[...]) else { return nil }
+            guard let header = try? ScriptShebang(flags: flags[...]) else { return nil }
             functions.append(
                 Function(
                     name: words[index], description: text.isEmpty ? nil : ByteString(Array(text.dropFirst())),
@@ -33,7 +33,7 @@ struct ScriptLibrary {
     }
 
     /// Parses the library name from the first line of `code`, such as `#!lua name=mine`.
-    static func name(of code: ByteString) throws(RedisError) -> ByteString {
+    static func parseLibraryName(from code: ByteString) throws(RedisError) -> ByteString {
         guard code.starts(with: "#!".utf8) else { throw RedisError("Missing library metadata") }
         guard let end = code.bytes.firstIndex(of: 10) else { throw RedisError("Invalid library metadata") }
         let words = code.bytes[..<end].split { $0 == 32 || 9...13 ~= $0 }

@@ -35,7 +35,7 @@ final class StateClient {
     var libraryName = ByteString.empty
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
-    var user = AccessUser.defaultName
+    var user = ACLUser.defaultName
     /// Whether the client has logged in with credentials, rather than getting the default user's passwordless access.
     var hasSignedIn = false
     var noEvict = false
@@ -60,10 +60,10 @@ final class StateClient {
 
     var transaction: Transaction? { didSet { isInTransaction = transaction != nil } }
     var watched: [(database: Int, key: ByteString)] = []
-    var tracking: TrackingOptions?
+    var tracking: ClientTrackingOptions?
     /// Whether a key that the client watches has changed.
     var isDisturbed = false
-    var blocked: Blocked?
+    var blocked: BlockedState?
     var isMonitor = false
     /// The request that waits for the end of CLIENT PAUSE; the client is stalled meanwhile.
     var heldCall: ContiguousArray<ByteString>?
@@ -76,7 +76,7 @@ final class StateClient {
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0
 
-    var shardChannelCount: Int { channels.count { ShardChannel.name(of: $0) != nil } }
+    var shardChannelCount: Int { channels.count { ShardChannel.shardChannelName(of: $0) != nil } }
 
     enum ReplyMode {
         case all, none, allButNext, allButThis
@@ -89,7 +89,7 @@ final class StateClient {
         var hasFailed = false
     }
 
-    struct Blocked {
+    struct BlockedState {
         let wait: BlockingCondition
         let database: Int
         let since: MonotonicTime
@@ -107,7 +107,7 @@ final class StateClient {
     /// Returns the client's line in CLIENT LIST.
     ///
     /// - Parameter unread: the number of received bytes that haven't been parsed yet.
-    func description(now: Now, unread: Int) -> String {
+    func clientListLine(now: Now, unreadBytes unread: Int) -> String {
         var flags = ""
         if isMonitor { flags += "O" }
         if subscriptions > 0 { flags += "P" }

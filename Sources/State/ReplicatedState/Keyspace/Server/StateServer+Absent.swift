@@ -15,11 +15,11 @@ extension StateServer {
             throw RedisError(
                 "this server cannot replicate from a master: its replicas are the workload's instances")
         }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    mutating func describeAllocator() {
-        keyspace.reply.verbatim(Array("Stats not supported for the current allocator".utf8))
+    mutating func executeMemoryMallocStats() {
+        keyspace.reply.writeVerbatim(Array("Stats not supported for the current allocator".utf8))
     }
 
     // MARK: Configuration file and modules
@@ -28,5 +28,5 @@ extension StateServer {
         throw RedisError("The server is running without a config file")
     }
 
-    mutating func listModules() { keyspace.reply.emptyArray() }
+    mutating func listModules() { keyspace.reply.writeEmptyArray() }
 }

@@ -27,7 +27,7 @@ final class CommandJob: BackgroundJob, @unchecked Sendable {
 
     override func run() {
         guard case .data(let body)? = scratch.command?.run else { return }
-        do throws(RedisError) { try body(&scratch) } catch { scratch.reply.error(error.text) }
+        do throws(RedisError) { try body(&scratch) } catch { scratch.reply.writeError(error.text) }
         for mutation in scratch.mutations {
             if let key = mutation.key, changed.last != key, !changed.contains(key) { changed.append(key) }
         }
@@ -40,11 +40,14 @@ extension StateServer {
     /// Returns whether the client's current request must wait for a background job's lock.
     mutating func mustWaitForLock(_ client: StateClient) -> Bool {
         guard let command = try? lookUpCurrentCommand() else { return false }
-        guard let transaction = client.transaction else { return isLocked(command, keyspace.arguments) }
-        return command.name == "exec" && transaction.calls.contains { isLocked($0.command, $0.arguments) }
+        guard let transaction = client.transaction else {
+            return isBlockedByLock(command, keyspace.arguments)
+        }
+        return command.name == "exec"
+            && transaction.calls.contains { isBlockedByLock($0.command, $0.arguments) }
     }
 
-    private func isLocked(_ command: RedisCommand, _ arguments: ContiguousArray<ByteString>) -> Bool {
+    private func isBlockedByLock(_ command: RedisCommand, _ arguments: ContiguousArray<ByteString>) -> Bool {
         let flags = command.flags
         // RANDOMKEY may write to any key, because it removes the expired keys that it encounters.
         let mayTouchAny =
@@ -97,12 +100,12 @@ extension StateServer {
 
     /// Starts a background job for the command that has just deferred its work. If any keys are already locked, the request waits
     /// instead. If the client has used CLIENT REPLY to suppress replies, the command runs immediately without a job.
-    mutating func startJob(for client: StateClient) {
+    mutating func startCommandJob(for client: StateClient) {
         keyspace.large.isDeferred = false
         guard let command = keyspace.command else { return }
         guard client.replies == .all else {
             keyspace.mayWait = false
-            call(command)
+            executeCommand(command)
             keyspace.mayWait = true
             return
         }
@@ -118,10 +121,10 @@ extension StateServer {
         scratch.command = command
         (scratch.reply.version, scratch.reply.bytesMaximum) = (client.version, keyspace.reply.bytesMaximum)
         for key in keys {
-            guard let index = keyspace.find(key), scratch.find(key) == nil else { continue }
+            guard let index = keyspace.findItemIndex(key), scratch.findItemIndex(key) == nil else { continue }
             let item = keyspace.item(at: index)
             scratch.setExpiryWithoutRecording(
-                key, at: scratch.add(key, item.value.copied(), isNew: false), item.expiry)
+                key, at: scratch.addItem(key, item.value.copied(), isNew: false), item.expiry)
         }
         let job = CommandJob(client.id, scratch)
         background.command = job
@@ -131,7 +134,7 @@ extension StateServer {
     }
 
     /// Replaces the command's keys with its job's results, atomically, and replies.
-    mutating func finishJob(now: Now) {
+    mutating func finishCommandJob(now: Now) {
         guard let job = background.command, job.isDone, !keyspace.large.holdsWriters else { return }
         setTime(now)
         background.command = nil
@@ -141,11 +144,11 @@ extension StateServer {
         setCurrentClient(client)
         keyspace.selected = job.scratch.selected
         for (_, key) in job.changed.compactMap(Keyspace.decodeMutationKey) {
-            keyspace.install(job.scratch.databases[keyspace.selected].items[key], under: key)
+            keyspace.installJobResult(job.scratch.databases[keyspace.selected].items[key], under: key)
         }
         let mutations = job.scratch.mutations
         let change = LargeChange(nil, key: job.changed.count == 1 ? job.changed[0] : nil) { mutations }
-        keyspace.record(change, elements: mutations.count)
+        keyspace.recordLargeChange(change, elements: mutations.count)
         keyspace.events += job.scratch.events
         let start = keyspace.reply.bytes.count
         if start == 0 {
@@ -156,17 +159,17 @@ extension StateServer {
         if job.scratch.reply.isTooLong { replaceOversizedReply(from: start) }
         client.isStalled = false
         client.seen = keyspace.large.batch
-        if keyspace.isTracked, let command = job.scratch.command { updateTracking(command) }
+        if keyspace.isTracked, let command = job.scratch.command { updateClientTracking(after: command) }
         markWatchersDirty()
         serveBlockedClients()
-        publishEvents()
+        publishKeyspaceEvents()
         woken.append(job.client)
         retryLockedRequests()
         processWokenClients()
     }
 
     /// Applies one part of another replica's change, whose keys are locked. Clients blocked on them are served after the last part.
-    mutating func apply(part mutations: [Mutation], isLast: Bool, now: Now) {
+    mutating func applyPartialChange(_ mutations: [Mutation], isLast: Bool, now: Now) {
         setTime(now)
         keyspace.apply(mutations)
         for (database, key) in background.ready {
@@ -197,10 +200,10 @@ extension StateServer {
 
 extension Keyspace {
     /// Replaces a key with a background job's result, or deletes it if `item` is nil.
-    fileprivate mutating func install(_ item: Item?, under key: ByteString) {
-        if let index = databases[selected].items.index(of: key) { remove(key, at: index, as: nil) }
+    fileprivate mutating func installJobResult(_ item: Item?, under key: ByteString) {
+        if let index = databases[selected].items.index(of: key) { removeItem(key, at: index, recording: nil) }
         guard let item else { return }
-        setExpiryWithoutRecording(key, at: add(key, item.value, isNew: false), item.expiry)
+        setExpiryWithoutRecording(key, at: addItem(key, item.value, isNew: false), item.expiry)
         if item.value.servableElementCount > 0 { markKeyReady(key) }
     }
 }
@@ -210,7 +213,9 @@ extension RedisCommand {
     fileprivate func allKeys(in arguments: ContiguousArray<ByteString>) -> [ByteString] {
         if flags.contains(.movableKeys) || keys.first == 0 {
             guard !specs.contains("?") else { return [] }
-            return KeySpec.parseAll(specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
+            return KeySpec.parseAll(specs).flatMap { $0.keyPositions(in: arguments) ?? [] }.map {
+                arguments[$0]
+            }
         }
         let last = keys.last < 0 ? arguments.count + keys.last : min(keys.last, arguments.count - 1)
         return stride(from: keys.first, through: last, by: max(keys.step, 1)).map { arguments[$0] }

@@ -1,15 +1,19 @@
 // The subcommands of CLIENT (Redis's networking.c).
 
 extension StateServer {
-    mutating func clientID() { keyspace.reply.integer(Int(current.id.number)) }
+    mutating func replyWithClientID() { keyspace.reply.writeInteger(Int(current.id.number)) }
 
-    mutating func clientName() {
-        if current.name.count > 0 { keyspace.reply.bulk(current.name) } else { keyspace.reply.null() }
+    mutating func replyWithClientName() {
+        if current.name.count > 0 {
+            keyspace.reply.writeBulk(current.name)
+        } else {
+            keyspace.reply.writeNull()
+        }
     }
 
     mutating func setClientName() throws(RedisError) {
-        try setName(keyspace.arguments[2])
-        keyspace.reply.ok()
+        try setCurrentClientName(keyspace.arguments[2])
+        keyspace.reply.writeOK()
     }
 
     /// Implements CLIENT SETINFO of Redis 7.2, because current client libraries send it when they connect.
@@ -27,11 +31,11 @@ extension StateServer {
         } else {
             throw RedisError("Unrecognized option '", option, "'")
         }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    mutating func clientInfo() {
-        keyspace.reply.verbatim(Array((description(of: current) + "\n").utf8))
+    mutating func replyWithClientInfo() {
+        keyspace.reply.writeVerbatim(Array((clientListLine(for: current) + "\n").utf8))
     }
 
     mutating func listClients() throws(RedisError) {
@@ -49,19 +53,19 @@ extension StateServer {
         } else if arguments.count != 2 {
             throw .syntax
         }
-        let lines = chosen.compactMap { clients[$0].map { description(of: $0) } }
-        keyspace.reply.verbatim(Array(lines.map { $0 + "\n" }.joined().utf8))
+        let lines = chosen.compactMap { clients[$0].map { clientListLine(for: $0) } }
+        keyspace.reply.writeVerbatim(Array(lines.map { $0 + "\n" }.joined().utf8))
     }
 
-    private func description(of client: StateClient) -> String {
+    private func clientListLine(for client: StateClient) -> String {
         guard client === current else {
-            return client.description(now: now, unread: client.parser.pendingBytes)
+            return client.clientListLine(now: now, unreadBytes: client.parser.pendingBytes)
         }
         // Count the current request as unread too, because it is reported as still being in the query buffer.
         var request = RESPWriter()
-        request.array(keyspace.arguments.count)
-        for word in keyspace.arguments { request.bulk(word) }
-        return client.description(now: now, unread: parser.pendingBytes + request.bytes.count)
+        request.writeArrayHeader(keyspace.arguments.count)
+        for word in keyspace.arguments { request.writeBulk(word) }
+        return client.clientListLine(now: now, unreadBytes: parser.pendingBytes + request.bytes.count)
     }
 
     private func clientTypePredicate(_ word: ByteString) throws(RedisError) -> (StateClient) -> Bool {
@@ -77,7 +81,7 @@ extension StateServer {
         let word = keyspace.arguments[2]
         if word.equalsKeyword("on") {
             current.replies = .all
-            keyspace.reply.ok()
+            keyspace.reply.writeOK()
         } else if word.equalsKeyword("off") {
             current.replies = .none
         } else if word.equalsKeyword("skip") {
@@ -87,9 +91,9 @@ extension StateServer {
         }
     }
 
-    mutating func setClientEviction() throws(RedisError) {
+    mutating func executeClientNoEvict() throws(RedisError) {
         current.noEvict = try parseOnOrOff(keyspace.arguments[2])
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     private func parseOnOrOff(_ word: ByteString) throws(RedisError) -> Bool {
@@ -111,26 +115,26 @@ extension StateServer {
         }
         let number = try keyspace.integerArgument(2)
         guard number > 0, let client = clients[ClientID(UInt64(number))], client.blocked != nil else {
-            return keyspace.reply.integer(0)
+            return keyspace.reply.writeInteger(0)
         }
         let origin = current
         setCurrentClient(client)
         if isError {
             let text: ByteString = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
-            noteError(text)
+            countError(text)
             if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }
-            keyspace.reply.error(text)
+            keyspace.reply.writeError(text)
         } else {
-            keyspace.reply.nullArray()
+            keyspace.reply.writeNullArray()
         }
         unblock(client)
         setCurrentClient(origin)
-        keyspace.reply.integer(1)
+        keyspace.reply.writeInteger(1)
     }
 
     // MARK: CLIENT KILL
 
-    private struct KillFilter {
+    private struct ClientKillFilter {
         var id: UInt64?
         var address: ByteString?
         var localAddress: ByteString?
@@ -148,13 +152,13 @@ extension StateServer {
     }
 
     mutating func killClients() throws(RedisError) {
-        var filter = KillFilter()
+        var filter = ClientKillFilter()
         let isOld = keyspace.arguments.count == 3
         if isOld {
             filter.address = keyspace.arguments[2]
             filter.skipsOwn = false
         } else {
-            filter = try killFilter()
+            filter = try parseKillFilter()
         }
         var count = 0
         for id in clients.keys.sorted() {
@@ -163,13 +167,13 @@ extension StateServer {
             count += 1
             if client === current { current.isClosing = true } else { closeAfterOutput(client) }
         }
-        guard isOld else { return keyspace.reply.integer(count) }
+        guard isOld else { return keyspace.reply.writeInteger(count) }
         if count == 0 { throw RedisError("No such client") }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    private func killFilter() throws(RedisError) -> KillFilter {
-        var filter = KillFilter()
+    private func parseKillFilter() throws(RedisError) -> ClientKillFilter {
+        var filter = ClientKillFilter()
         let arguments = keyspace.arguments
         guard arguments.count > 3 else { throw .syntax }
         var position = 2
@@ -189,7 +193,7 @@ extension StateServer {
             } else if word.equalsKeyword("laddr") {
                 filter.localAddress = value
             } else if word.equalsKeyword("user") {
-                guard user(value) != nil else { throw RedisError("No such user '", value, "'") }
+                guard user(named: value) != nil else { throw RedisError("No such user '", value, "'") }
                 filter.user = value
             } else if word.equalsKeyword("skipme") {
                 guard value.equalsKeyword("yes") || value.equalsKeyword("no") else { throw .syntax }

@@ -11,7 +11,7 @@ extension StateServer {
     /// Removes the client from the server, together with its blocked command, watches, tracking, monitor and subscriptions.
     mutating func removeClient(_ client: StateClient) {
         unblock(client)
-        unwatch(client)
+        unwatchAllKeys(of: client)
         stopTracking(client)
         stopMonitor(client)
         client.transaction = nil

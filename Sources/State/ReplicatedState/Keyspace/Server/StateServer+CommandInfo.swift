@@ -3,77 +3,83 @@
 import Primitives
 
 extension StateServer {
-    mutating func countCommands() { keyspace.reply.integer(table.commands.count) }
+    mutating func countCommands() { keyspace.reply.writeInteger(table.commands.count) }
 
     mutating func describeCommands() {
-        keyspace.reply.array(table.commands.count)
-        for command in table.commands { describe(command) }
+        keyspace.reply.writeArrayHeader(table.commands.count)
+        for command in table.commands { writeCommandInfo(command) }
     }
 
     mutating func describeNamedCommands() {
         guard keyspace.arguments.count > 2 else { return describeCommands() }
         let names = Array(keyspace.arguments[2...])
-        keyspace.reply.array(names.count)
+        keyspace.reply.writeArrayHeader(names.count)
         for name in names {
-            if let command = table.named(name) { describe(command) } else { keyspace.reply.nullArray() }
+            if let command = table.command(fullName: name) {
+                writeCommandInfo(command)
+            } else {
+                keyspace.reply.writeNullArray()
+            }
         }
     }
 
-    private mutating func describe(_ command: RedisCommand) {
-        keyspace.reply.array(10)
-        keyspace.reply.bulk(command.name)
-        keyspace.reply.integer(command.arity)
+    private mutating func writeCommandInfo(_ command: RedisCommand) {
+        keyspace.reply.writeArrayHeader(10)
+        keyspace.reply.writeBulk(command.name)
+        keyspace.reply.writeInteger(command.arity)
         let flags = RedisCommand.Flags.names.filter { command.flags.contains($0.0) }
-        writeSet(flags.map(\.1), simple: true)
-        keyspace.reply.integer(command.keys.first)
-        keyspace.reply.integer(command.keys.last)
-        keyspace.reply.integer(command.keys.step)
-        writeSet(command.categories.split(separator: " ").map { "@" + $0 }, simple: true)
+        writeSet(flags.map(\.1), asSimpleStrings: true)
+        keyspace.reply.writeInteger(command.keys.first)
+        keyspace.reply.writeInteger(command.keys.last)
+        keyspace.reply.writeInteger(command.keys.step)
+        writeSet(command.categories.split(separator: " ").map { "@" + $0 }, asSimpleStrings: true)
         writeArray(command.tips.split(separator: " ").map(String.init))
         let specs = KeySpec.parseAll(command.specs)
-        keyspace.reply.set(specs.count)
-        for spec in specs { describe(spec) }
-        keyspace.reply.array(command.subcommands.count)
-        for subcommand in command.subcommands { describe(subcommand) }
+        keyspace.reply.writeSetHeader(specs.count)
+        for spec in specs { writeKeySpec(spec) }
+        keyspace.reply.writeArrayHeader(command.subcommands.count)
+        for subcommand in command.subcommands { writeCommandInfo(subcommand) }
     }
 
-    private mutating func writeSet(_ words: [String], simple: Bool) {
-        keyspace.reply.set(words.count)
-        for word in words { if simple { keyspace.reply.simple(word) } else { keyspace.reply.bulk(word) } }
+    private mutating func writeSet(_ words: [String], asSimpleStrings simple: Bool) {
+        keyspace.reply.writeSetHeader(words.count)
+        for word in words {
+            if simple { keyspace.reply.writeSimpleString(word) } else { keyspace.reply.writeBulk(word) }
+        }
     }
 
     private mutating func writeArray(_ words: [String]) {
-        keyspace.reply.array(words.count)
-        for word in words { keyspace.reply.bulk(word) }
+        keyspace.reply.writeArrayHeader(words.count)
+        for word in words { keyspace.reply.writeBulk(word) }
     }
 
     mutating func writeMap(_ fields: [(String, Int)]) {
-        keyspace.reply.map(fields.count)
+        keyspace.reply.writeMapHeader(fields.count)
         for (name, value) in fields {
-            keyspace.reply.bulk(name)
-            keyspace.reply.integer(value)
+            keyspace.reply.writeBulk(name)
+            keyspace.reply.writeInteger(value)
         }
     }
 
-    private mutating func describe(_ spec: KeySpec) {
-        keyspace.reply.map(3)
-        keyspace.reply.bulk("flags")
-        writeSet(spec.flags.map(String.init), simple: true)
-        keyspace.reply.bulk("begin_search")
-        keyspace.reply.map(2)
-        keyspace.reply.bulk("type")
+    private mutating func writeKeySpec(_ spec: KeySpec) {
+        keyspace.reply.writeMapHeader(3)
+        keyspace.reply.writeBulk("flags")
+        writeSet(spec.flags.map(String.init), asSimpleStrings: true)
+        keyspace.reply.writeBulk("begin_search")
+        keyspace.reply.writeMapHeader(2)
+        keyspace.reply.writeBulk("type")
         let position = Int(spec.begin)
-        keyspace.reply.bulk(position == nil ? "unknown" : "index")
-        keyspace.reply.bulk("spec")
+        keyspace.reply.writeBulk(position == nil ? "unknown" : "index")
+        keyspace.reply.writeBulk("spec")
         writeMap(position.map { [("index", $0)] } ?? [])
-        keyspace.reply.bulk("find_keys")
-        keyspace.reply.map(2)
-        keyspace.reply.bulk("type")
+        keyspace.reply.writeBulk("find_keys")
+        keyspace.reply.writeMapHeader(2)
+        keyspace.reply.writeBulk("type")
         let isCounted = spec.find.first == "#"
         let numbers = spec.find.drop { $0 == "#" }.split(separator: ":").map { Int($0) ?? 0 }
-        keyspace.reply.bulk(position == nil ? "unknown" : isCounted ? "keynum" : "range")
-        keyspace.reply.bulk("spec")
-        guard numbers.count == 3, position != nil else { return keyspace.reply.map(0) }
+        keyspace.reply.writeBulk(position == nil ? "unknown" : isCounted ? "keynum" : "range")
+        keyspace.reply.writeBulk("spec")
+        guard numbers.count == 3, position != nil else { return keyspace.reply.writeMapHeader(0) }
         if isCounted {
             writeMap([("keynumidx", numbers[0]), ("firstkey", numbers[1]), ("keystep", numbers[2])])
         } else {
@@ -83,32 +89,32 @@ extension StateServer {
 
     // MARK: DOCS, GETKEYS
 
-    mutating func documentCommands() {
+    mutating func executeCommandDocs() {
         let names = keyspace.arguments.dropFirst(2)
-        let chosen = names.isEmpty ? table.commands : names.compactMap { table.named($0) }
-        keyspace.reply.map(chosen.count)
+        let chosen = names.isEmpty ? table.commands : names.compactMap { table.command(fullName: $0) }
+        keyspace.reply.writeMapHeader(chosen.count)
         for command in chosen { writeDocumentation(command) }
     }
 
     private mutating func writeDocumentation(_ command: RedisCommand) {
-        keyspace.reply.bulk(command.name)
-        keyspace.reply.map(command.subcommands.isEmpty ? 3 : 4)
+        keyspace.reply.writeBulk(command.name)
+        keyspace.reply.writeMapHeader(command.subcommands.isEmpty ? 3 : 4)
         let fields = [
             ("summary", command.summary), ("since", command.since), ("group", command.group.rawValue),
         ]
         for (name, value) in fields {
-            keyspace.reply.bulk(name)
-            keyspace.reply.bulk(value)
+            keyspace.reply.writeBulk(name)
+            keyspace.reply.writeBulk(value)
         }
         guard !command.subcommands.isEmpty else { return }
-        keyspace.reply.bulk("subcommands")
-        keyspace.reply.map(command.subcommands.count)
+        keyspace.reply.writeBulk("subcommands")
+        keyspace.reply.writeMapHeader(command.subcommands.count)
         for subcommand in command.subcommands { writeDocumentation(subcommand) }
     }
 
     mutating func replyWithCommandKeys(withFlags: Bool = false) throws(RedisError) {
         let arguments = ContiguousArray(keyspace.arguments[2...])
-        guard let command = table.command(arguments[0]) else {
+        guard let command = table.topLevelCommand(named: arguments[0]) else {
             throw RedisError("Invalid command specified")
         }
         let called = arguments.count > 1 ? command.subcommand(arguments[1]) ?? command : command
@@ -119,17 +125,17 @@ extension StateServer {
         }
         var positions: [(position: Int, flags: [Substring])] = []
         for spec in specs {
-            guard let found = spec.positions(in: arguments) else {
+            guard let found = spec.keyPositions(in: arguments) else {
                 throw RedisError("Invalid arguments specified for command")
             }
             let flags = spec.flags.contains("variable_flags") ? called.keyFlags(of: arguments) : spec.flags
             positions += found.map { ($0, flags) }
         }
-        keyspace.reply.array(positions.count)
+        keyspace.reply.writeArrayHeader(positions.count)
         for (position, flags) in positions {
-            if withFlags { keyspace.reply.array(2) }
-            keyspace.reply.bulk(arguments[position])
-            if withFlags { writeSet(flags.map(String.init), simple: true) }
+            if withFlags { keyspace.reply.writeArrayHeader(2) }
+            keyspace.reply.writeBulk(arguments[position])
+            if withFlags { writeSet(flags.map(String.init), asSimpleStrings: true) }
         }
     }
 
@@ -146,7 +152,7 @@ extension StateServer {
                 names = names.filter { pattern.matches(Array($0.utf8), ignoringCase: true) }
             } else if arguments[3].equalsKeyword("aclcat") {
                 names = names.filter { name in
-                    table.named(ByteString(name))?.categories.split(separator: " ").contains {
+                    table.command(fullName: ByteString(name))?.categories.split(separator: " ").contains {
                         ByteString($0) == value.lowercased
                     } ?? false
                 }
@@ -156,19 +162,21 @@ extension StateServer {
                 throw .syntax
             }
         }
-        writeSet(names, simple: false)
+        writeSet(names, asSimpleStrings: false)
     }
 
     /// Implements the HELP subcommand of the command `name`, which lists its subcommands.
-    mutating func help(_ name: String) {
-        guard let command = table.command(ByteString(name)) else { return }
+    mutating func replyWithHelp(forCommand name: String) {
+        guard let command = table.topLevelCommand(named: ByteString(name)) else { return }
         let lines = command.subcommands.filter { !$0.name.hasSuffix("|help") }.flatMap { subcommand in
             let word = subcommand.name.drop { $0 != "|" }.dropFirst()
             return [word.uppercased(), "    " + subcommand.summary + "."]
         }
         let first = "\(name.uppercased()) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
-        keyspace.reply.array(lines.count + 3)
-        for line in [first] + lines + ["HELP", "    Prints this help."] { keyspace.reply.simple(line) }
+        keyspace.reply.writeArrayHeader(lines.count + 3)
+        for line in [first] + lines + ["HELP", "    Prints this help."] {
+            keyspace.reply.writeSimpleString(line)
+        }
     }
 }
 

@@ -76,19 +76,19 @@ extension StateServer {
         return all.sorted { $0.name < $1.name }
     }
 
-    mutating func getSettings() {
+    mutating func executeConfigGet() {
         let patterns = keyspace.arguments.dropFirst(2).map { GlobPattern($0) }
         let found = settings.filter { setting in
             patterns.contains { $0.matches(Array(setting.name.utf8), ignoringCase: true) }
         }
-        keyspace.reply.map(found.count)
+        keyspace.reply.writeMapHeader(found.count)
         for (name, value) in found {
-            keyspace.reply.bulk(name)
-            keyspace.reply.bulk(value)
+            keyspace.reply.writeBulk(name)
+            keyspace.reply.writeBulk(value)
         }
     }
 
-    mutating func setSettings() throws(RedisError) {
+    mutating func executeConfigSet() throws(RedisError) {
         let arguments = keyspace.arguments
         guard arguments.count % 2 == 0 else { throw .syntax }
         let before = (configuration, keyspace.settings)
@@ -102,22 +102,22 @@ extension StateServer {
                     throw RedisError(
                         "Unknown option or number of arguments for CONFIG SET - '", arguments[index], "'")
                 }
-                try set(name.text, arguments[index + 1])
+                try applySetting(name.text, arguments[index + 1])
             }
         } catch {
             (configuration, keyspace.settings) = before
             throw error
         }
-        updateCommandGuards()
+        updateCommandCheckFlags()
         evictExcessTrackedKeys()
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     private func configSetError(_ name: ByteString, _ reason: String = "") -> RedisError {
         RedisError("CONFIG SET failed (possibly related to argument '", name, "')" + reason)
     }
 
-    private mutating func set(_ name: String, _ value: ByteString) throws(RedisError) {
+    private mutating func applySetting(_ name: String, _ value: ByteString) throws(RedisError) {
         let label = ByteString(name)
         if let setting = Self.numbers.first(where: { $0.name == name }) {
             let isLength = name.hasPrefix("proto")
@@ -200,6 +200,6 @@ extension StateServer {
     mutating func resetStatistics() {
         statistics = ServerStatistics()
         keyspace.statistics = Keyspace.Statistics()
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 }

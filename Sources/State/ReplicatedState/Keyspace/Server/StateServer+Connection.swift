@@ -5,7 +5,7 @@ import Primitives
 extension StateServer {
     // MARK: HELLO
 
-    mutating func hello() throws(RedisError) {
+    mutating func executeHELLO() throws(RedisError) {
         let arguments = keyspace.arguments
         var version = current.version
         if arguments.count > 1 {
@@ -21,10 +21,10 @@ extension StateServer {
         while position < arguments.count {
             let left = arguments.count - 1 - position
             if arguments[position].equalsKeyword("auth"), left >= 2 {
-                try authenticate(arguments[position + 1], arguments[position + 2])
+                try authenticate(user: arguments[position + 1], password: arguments[position + 2])
                 position += 3
             } else if arguments[position].equalsKeyword("setname"), left >= 1 {
-                try setName(arguments[position + 1])
+                try setCurrentClientName(arguments[position + 1])
                 position += 2
             } else {
                 throw RedisError("Syntax error in HELLO option '", arguments[position], "'")
@@ -38,25 +38,25 @@ extension StateServer {
         }
         current.version = version
         keyspace.reply.version = version
-        writeHello(version)
+        writeHelloReply(version)
     }
 
-    private mutating func writeHello(_ version: UInt8) {
-        keyspace.reply.map(7)
-        keyspace.reply.bulk("server")
-        keyspace.reply.bulk("redis")
-        keyspace.reply.bulk("version")
-        keyspace.reply.bulk(StateServer.redisVersion)
-        keyspace.reply.bulk("proto")
-        keyspace.reply.integer(Int(version))
-        keyspace.reply.bulk("id")
-        keyspace.reply.integer(Int(current.id.number))
+    private mutating func writeHelloReply(_ version: UInt8) {
+        keyspace.reply.writeMapHeader(7)
+        keyspace.reply.writeBulk("server")
+        keyspace.reply.writeBulk("redis")
+        keyspace.reply.writeBulk("version")
+        keyspace.reply.writeBulk(StateServer.redisVersion)
+        keyspace.reply.writeBulk("proto")
+        keyspace.reply.writeInteger(Int(version))
+        keyspace.reply.writeBulk("id")
+        keyspace.reply.writeInteger(Int(current.id.number))
         for (key, value) in [("mode", "standalone"), ("role", "master")] {
-            keyspace.reply.bulk(key)
-            keyspace.reply.bulk(value)
+            keyspace.reply.writeBulk(key)
+            keyspace.reply.writeBulk(value)
         }
-        keyspace.reply.bulk("modules")
-        keyspace.reply.emptyArray()
+        keyspace.reply.writeBulk("modules")
+        keyspace.reply.writeEmptyArray()
     }
 
     /// The Redis version that this server emulates. Clients use it to choose which commands to send.
@@ -64,29 +64,29 @@ extension StateServer {
 
     // MARK: PING, ECHO, SELECT and other simple commands
 
-    mutating func ping() throws(RedisError) {
+    mutating func executePING() throws(RedisError) {
         guard keyspace.arguments.count <= 2 else { throw .wrongArgumentCount("ping") }
         let message = keyspace.arguments.count == 2 ? keyspace.arguments[1] : nil
         if current.subscriptions > 0, current.version == 2 {
-            keyspace.reply.array(2)
-            keyspace.reply.bulk("pong")
-            return keyspace.reply.bulk(message ?? .empty)
+            keyspace.reply.writeArrayHeader(2)
+            keyspace.reply.writeBulk("pong")
+            return keyspace.reply.writeBulk(message ?? .empty)
         }
-        if let message { keyspace.reply.bulk(message) } else { keyspace.reply.raw("+PONG\r\n") }
+        if let message { keyspace.reply.writeBulk(message) } else { keyspace.reply.writeRaw("+PONG\r\n") }
     }
 
-    mutating func echo() { keyspace.reply.bulk(keyspace.arguments[1]) }
+    mutating func executeECHO() { keyspace.reply.writeBulk(keyspace.arguments[1]) }
 
-    mutating func quit() {
-        keyspace.reply.ok()
+    mutating func executeQUIT() {
+        keyspace.reply.writeOK()
         current.isClosing = true
     }
 
-    mutating func select() throws(RedisError) {
+    mutating func executeSELECT() throws(RedisError) {
         let database = try keyspace.databaseArgument(1)
         current.database = database
         keyspace.selected = database
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     /// Implements RESET, which returns the connection to its initial state.
@@ -105,37 +105,37 @@ extension StateServer {
         client.replies = .all
         client.noEvict = false
         (client.user, client.hasSignedIn, client.isAuthenticated) = (
-            AccessUser.defaultName, false, allowsUnauthenticatedAccess
+            ACLUser.defaultName, false, allowsUnauthenticatedAccess
         )
         keyspace.reply.version = 2
         keyspace.selected = 0
-        keyspace.reply.simple("RESET")
+        keyspace.reply.writeSimpleString("RESET")
     }
 
     mutating func replyWithTime() {
-        keyspace.reply.array(2)
-        keyspace.reply.bulk(String(now.wall.milliseconds / 1000))
-        keyspace.reply.bulk(String(now.wall.milliseconds % 1000 * 1000))
+        keyspace.reply.writeArrayHeader(2)
+        keyspace.reply.writeBulk(String(now.wall.milliseconds / 1000))
+        keyspace.reply.writeBulk(String(now.wall.milliseconds % 1000 * 1000))
     }
 
     /// Implements WAIT: replies with the number of replicas that have acknowledged all writes, without waiting for more.
-    mutating func waitForReplicas() throws(RedisError) {
+    mutating func executeWAIT() throws(RedisError) {
         _ = try keyspace.integerArgument(1)
         guard let timeout = keyspace.arguments[2].integer else {
             throw RedisError("timeout is not an integer or out of range")
         }
         if timeout < 0 { throw RedisError("timeout is negative") }
-        keyspace.reply.integer(hooks.acknowledgedReplicas())
+        keyspace.reply.writeInteger(hooks.acknowledgedReplicas())
     }
 
-    mutating func role() {
-        keyspace.reply.array(3)
-        keyspace.reply.bulk("master")
-        keyspace.reply.integer(0)
-        keyspace.reply.emptyArray()
+    mutating func executeROLE() {
+        keyspace.reply.writeArrayHeader(3)
+        keyspace.reply.writeBulk("master")
+        keyspace.reply.writeInteger(0)
+        keyspace.reply.writeEmptyArray()
     }
 
-    func setName(_ name: ByteString) throws(RedisError) {
+    func setCurrentClientName(_ name: ByteString) throws(RedisError) {
         guard StateServer.isPrintableWithoutSpaces(name) else {
             throw RedisError("Client names cannot contain spaces, newlines or special characters.")
         }

@@ -3,85 +3,85 @@
 import Primitives
 
 extension StateServer {
-    mutating func debug() throws(RedisError) {
+    mutating func executeDEBUG() throws(RedisError) {
         let arguments = keyspace.arguments
         let word = arguments[1]
         if word.equalsKeyword("set-active-expire"), arguments.count == 3 {
             expiresActively = arguments[2] != "0"
-            keyspace.reply.ok()
+            keyspace.reply.writeOK()
         } else if word.equalsKeyword("object"), arguments.count >= 3 {
-            try describeObject(arguments[2])
+            try executeDebugObject(arguments[2])
         } else if word.equalsKeyword("sleep"), arguments.count == 3 {
             // The `sleep` hook implements the pause, because a test only needs a period in which no command runs.
-            try sleep(arguments[2])
+            try executeDebugSleep(arguments[2])
         } else if word.equalsKeyword("protocol"), arguments.count == 3 {
-            try debugProtocol(arguments[2])
+            try executeDebugProtocol(arguments[2])
         } else if word.equalsKeyword("digest") {
-            keyspace.reply.simple(ByteString(keyspace.digest()).text)
+            keyspace.reply.writeSimpleString(ByteString(keyspace.hexDigestOfAllData()).text)
         } else if word.equalsKeyword("digest-value") {
-            keyspace.reply.array(arguments.count - 2)
+            keyspace.reply.writeArrayHeader(arguments.count - 2)
             for index in 2..<arguments.count {
-                keyspace.reply.simple(ByteString(keyspace.digest(of: arguments[index])).text)
+                keyspace.reply.writeSimpleString(ByteString(keyspace.hexDigest(ofKey: arguments[index])).text)
             }
         } else if word.equalsKeyword("htstats-key"), arguments.count >= 3 {
-            keyspace.reply.verbatim(Array("no statistics of hash tables here\n".utf8))
+            keyspace.reply.writeVerbatim(Array("no statistics of hash tables here\n".utf8))
         } else {
             throw RedisError(
                 "unknown subcommand or wrong number of arguments for '", word, "'. Try DEBUG HELP.")
         }
     }
 
-    private mutating func sleep(_ seconds: ByteString) throws(RedisError) {
+    private mutating func executeDebugSleep(_ seconds: ByteString) throws(RedisError) {
         guard let time = seconds.double, time >= 0, time < 3600 else { throw .notFloat }
         hooks.sleep(.milliseconds(UInt64(time * 1000)))
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    private mutating func describeObject(_ key: ByteString) throws(RedisError) {
-        guard let index = keyspace.find(key) else { throw .noKey }
+    private mutating func executeDebugObject(_ key: ByteString) throws(RedisError) {
+        guard let index = keyspace.findItemIndex(key) else { throw .noKey }
         let value = keyspace.value(at: index)
-        keyspace.reply.simple(
+        keyspace.reply.writeSimpleString(
             "Value at:0x0 refcount:1 encoding:\(value.encoding) serializedlength:\(value.footprint) "
                 + "lru:0 lru_seconds_idle:0")
     }
 
-    private mutating func debugProtocol(_ kind: ByteString) throws(RedisError) {
+    private mutating func executeDebugProtocol(_ kind: ByteString) throws(RedisError) {
         switch kind.lowercased.text {
-        case "string": keyspace.reply.bulk("Hello World")
-        case "integer": keyspace.reply.integer(12_345)
-        case "double": keyspace.reply.double(3.141)
-        case "null": keyspace.reply.null()
+        case "string": keyspace.reply.writeBulk("Hello World")
+        case "integer": keyspace.reply.writeInteger(12_345)
+        case "double": keyspace.reply.writeDouble(3.141)
+        case "null": keyspace.reply.writeNull()
         case "array":
-            keyspace.reply.array(3)
-            for number in 0..<3 { keyspace.reply.integer(number) }
+            keyspace.reply.writeArrayHeader(3)
+            for number in 0..<3 { keyspace.reply.writeInteger(number) }
         case "set":
-            keyspace.reply.set(3)
-            for number in 0..<3 { keyspace.reply.integer(number) }
+            keyspace.reply.writeSetHeader(3)
+            for number in 0..<3 { keyspace.reply.writeInteger(number) }
         case "map":
-            keyspace.reply.map(3)
+            keyspace.reply.writeMapHeader(3)
             for number in 0..<3 {
-                keyspace.reply.integer(number)
-                keyspace.reply.boolean(number == 1)
+                keyspace.reply.writeInteger(number)
+                keyspace.reply.writeBoolean(number == 1)
             }
         case "attrib":
             if keyspace.reply.isRESP3 {
-                keyspace.reply.raw("|1\r\n$14\r\nkey-popularity\r\n*2\r\n$7\r\nkey:123\r\n:90\r\n")
+                keyspace.reply.writeRaw("|1\r\n$14\r\nkey-popularity\r\n*2\r\n$7\r\nkey:123\r\n:90\r\n")
             }
-            keyspace.reply.bulk("Some real reply following the attribute")
+            keyspace.reply.writeBulk("Some real reply following the attribute")
         case "push":
-            keyspace.reply.push(2)
-            keyspace.reply.bulk("server-cpu-usage")
-            keyspace.reply.integer(42)
-        case "verbatim": keyspace.reply.verbatim(Array("This is a verbatim\nstring".utf8))
+            keyspace.reply.writePushHeader(2)
+            keyspace.reply.writeBulk("server-cpu-usage")
+            keyspace.reply.writeInteger(42)
+        case "verbatim": keyspace.reply.writeVerbatim(Array("This is a verbatim\nstring".utf8))
         case "bignum":
             let digits = "1234567999999999999999999999999999999"
             if keyspace.reply.isRESP3 {
-                keyspace.reply.raw("(1234567999999999999999999999999999999\r\n")
+                keyspace.reply.writeRaw("(1234567999999999999999999999999999999\r\n")
             } else {
-                keyspace.reply.bulk(digits)
+                keyspace.reply.writeBulk(digits)
             }
-        case "true": keyspace.reply.boolean(true)
-        case "false": keyspace.reply.boolean(false)
+        case "true": keyspace.reply.writeBoolean(true)
+        case "false": keyspace.reply.writeBoolean(false)
         default:
             throw RedisError(
                 "Wrong protocol type name. Please use one of the following: "

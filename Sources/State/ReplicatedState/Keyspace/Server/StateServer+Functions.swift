@@ -1,4 +1,4 @@
-// FUNCTION and FCALL. Function libraries are stored as entries of the `Catalog`.
+// FUNCTION and FCALL. Function libraries are stored as entries of the `UserAndFunctionCatalog`.
 
 import Primitives
 
@@ -9,7 +9,7 @@ extension StateServer {
 
     /// Rebuilds the index of functions by name. Under eventual consistency, two replicas may each have loaded a library with the
     /// same function; the library whose name sorts first wins.
-    func indexFunctions() {
+    func rebuildFunctionIndex() {
         administration.functions = [:]
         for library in sortedLibraries.reversed() {
             for function in library.functions {
@@ -24,25 +24,25 @@ extension StateServer {
             throw RedisError("Function not found")
         }
         guard keyspace.arguments[2].integer != nil else { throw RedisError("Bad number of keys provided") }
-        try run(
+        try runScript(
             .function(function.name, library: library.name, code: library.code), function.header, engine,
             isReadOnly)
     }
 
     // MARK: Loading
 
-    mutating func loadLibrary() throws(RedisError) {
+    mutating func executeFunctionLoad() throws(RedisError) {
         let options = keyspace.arguments.dropFirst(2).dropLast()
         if let other = options.first(where: { !$0.equalsKeyword("replace") }) {
             throw RedisError("Unknown option given: ", other)
         }
         let code = keyspace.arguments[keyspace.arguments.count - 1]
-        let name = try ScriptLibrary.name(of: code)
+        let name = try ScriptLibrary.parseLibraryName(from: code)
         guard !options.isEmpty || administration.libraries[name] == nil else {
             throw RedisError("Library '", name, "' already exists")
         }
-        try replaceLibraries([try compileLibrary(name, code)], beside: administration.libraries)
-        keyspace.reply.bulk(name)
+        try replaceLibraries(adding: [try compileLibrary(name, code)], keeping: administration.libraries)
+        keyspace.reply.writeBulk(name)
     }
 
     private func compileLibrary(_ name: ByteString, _ code: ByteString) throws(RedisError) -> ScriptLibrary {
@@ -58,7 +58,7 @@ extension StateServer {
 
     /// Replaces all libraries with `added` and `kept`. Changes nothing if it throws.
     private mutating func replaceLibraries(
-        _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
+        adding added: [ScriptLibrary], keeping kept: [ByteString: ScriptLibrary]
     ) throws(RedisError) {
         var all = kept
         for library in added { all[library.name] = nil }
@@ -77,16 +77,16 @@ extension StateServer {
             keyspace.setCatalogEntry(.library, library.name, nil)
         }
         for library in added { keyspace.setCatalogEntry(.library, library.name, library.words) }
-        reloadChangedCatalog()
+        reloadChangedCatalogEntries()
     }
 
-    mutating func deleteLibrary() throws(RedisError) {
+    mutating func executeFunctionDelete() throws(RedisError) {
         var kept = administration.libraries
         guard kept.removeValue(forKey: keyspace.arguments[2]) != nil else {
             throw RedisError("Library not found")
         }
-        try replaceLibraries([], beside: kept)
-        keyspace.reply.ok()
+        try replaceLibraries(adding: [], keeping: kept)
+        keyspace.reply.writeOK()
     }
 
     mutating func flushFunctions() throws(RedisError) {
@@ -98,12 +98,12 @@ extension StateServer {
         else {
             throw RedisError("FUNCTION FLUSH only supports SYNC|ASYNC option")
         }
-        try replaceLibraries([], beside: [:])
-        keyspace.reply.ok()
+        try replaceLibraries(adding: [], keeping: [:])
+        keyspace.reply.writeOK()
     }
 
     mutating func dumpFunctions() {
-        keyspace.reply.bulk(DumpPayload.encode(libraries: sortedLibraries.map(\.code)))
+        keyspace.reply.writeBulk(DumpPayload.encode(libraries: sortedLibraries.map(\.code)))
     }
 
     mutating func restoreFunctions() throws(RedisError) {
@@ -122,7 +122,7 @@ extension StateServer {
         }
         var added: [ScriptLibrary] = []
         for code in codes {
-            let name = try ScriptLibrary.name(of: code)
+            let name = try ScriptLibrary.parseLibraryName(from: code)
             if policy == "append" && administration.libraries[name] != nil
                 || added.contains(where: { $0.name == name })
             {
@@ -130,8 +130,8 @@ extension StateServer {
             }
             added.append(try compileLibrary(name, code))
         }
-        try replaceLibraries(added, beside: policy == "flush" ? [:] : administration.libraries)
-        keyspace.reply.ok()
+        try replaceLibraries(adding: added, keeping: policy == "flush" ? [:] : administration.libraries)
+        keyspace.reply.writeOK()
     }
 
     // MARK: Listing functions
@@ -153,35 +153,39 @@ extension StateServer {
             }
         }
         let libraries = sortedLibraries.filter { pattern?.matches($0.name.bytes, ignoringCase: true) ?? true }
-        keyspace.reply.array(libraries.count)
+        keyspace.reply.writeArrayHeader(libraries.count)
         for library in libraries {
-            keyspace.reply.map(hasCode ? 4 : 3)
+            keyspace.reply.writeMapHeader(hasCode ? 4 : 3)
             for word in ["library_name", library.name, "engine", "LUA", "functions"] {
-                keyspace.reply.bulk(word)
+                keyspace.reply.writeBulk(word)
             }
-            keyspace.reply.array(library.functions.count)
-            for function in library.functions { describe(function) }
-            if hasCode { for word in ["library_code", library.code] { keyspace.reply.bulk(word) } }
+            keyspace.reply.writeArrayHeader(library.functions.count)
+            for function in library.functions { writeFunctionInfo(function) }
+            if hasCode { for word in ["library_code", library.code] { keyspace.reply.writeBulk(word) } }
         }
     }
 
-    private mutating func describe(_ function: ScriptLibrary.Function) {
-        keyspace.reply.map(3)
-        for word in ["name", function.name, "description"] { keyspace.reply.bulk(word) }
-        if let text = function.description { keyspace.reply.bulk(text) } else { keyspace.reply.null() }
-        keyspace.reply.bulk("flags")
-        keyspace.reply.set(function.flags.count)
-        for flag in function.flags { keyspace.reply.simple(flag.text) }
+    private mutating func writeFunctionInfo(_ function: ScriptLibrary.Function) {
+        keyspace.reply.writeMapHeader(3)
+        for word in ["name", function.name, "description"] { keyspace.reply.writeBulk(word) }
+        if let text = function.description {
+            keyspace.reply.writeBulk(text)
+        } else {
+            keyspace.reply.writeNull()
+        }
+        keyspace.reply.writeBulk("flags")
+        keyspace.reply.writeSetHeader(function.flags.count)
+        for flag in function.flags { keyspace.reply.writeSimpleString(flag.text) }
     }
 
     /// Implements FUNCTION STATS. `running_script` is always null, because no function runs concurrently with another command.
-    mutating func countFunctions() {
-        keyspace.reply.map(2)
-        keyspace.reply.bulk("running_script")
-        keyspace.reply.null()
-        keyspace.reply.bulk("engines")
-        keyspace.reply.map(1)
-        keyspace.reply.bulk("LUA")
+    mutating func executeFunctionStats() {
+        keyspace.reply.writeMapHeader(2)
+        keyspace.reply.writeBulk("running_script")
+        keyspace.reply.writeNull()
+        keyspace.reply.writeBulk("engines")
+        keyspace.reply.writeMapHeader(1)
+        keyspace.reply.writeBulk("LUA")
         writeMap([
             ("libraries_count", administration.libraries.count),
             ("functions_count", administration.functions.count),

@@ -4,14 +4,14 @@
 //
 //   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
 //   postponed, and the replica collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection.
-//   If any request of a batch may write, the Raft leader runs them all (`execute`) and sends back the answers
+//   If any request of a batch may write, the Raft leader runs them all (`executeForwardedCalls`) and sends back the answers
 //   (`handleLeaderAnswer`). If they only read, they run locally once this replica has applied all previously acknowledged
 //   writes (`runPendingReads`). Meanwhile the connection's next requests wait, so that replies stay in order.
 //
 //   A blocking command doesn't wait at the leader. The leader replies with the keys that it is blocked on, and it is sent again
 //   once one of them has data on this replica.
 //
-//   Only the leader expires keys, so keys expire here only while `execute` or `expireKeysAsLeader` runs.
+//   Only the leader expires keys, so keys expire here only while `executeForwardedCalls` or `expireKeysAsLeader` runs.
 //
 //   The leader's keyspace is ahead of the committed state. Replies that reflect uncommitted changes stay in the client's output
 //   until those changes are committed (`committed`).
@@ -57,9 +57,10 @@ extension StateServer {
     /// Queues the current request behind the client's postponed requests, if there are any. Returns whether it was queued.
     mutating func postponeIfOthersPending() -> Bool {
         guard !current.postponed.isEmpty else { return false }
-        if let command = try? lookUpCurrentCommand(), let way = route(of: command), !mustRunUnbatched(command)
+        if let command = try? lookUpCurrentCommand(), let way = strongConsistencyRoute(for: command),
+            !mustRunUnbatched(command)
         {
-            postpone(command, way)
+            postponeCurrentRequest(command, route: way)
         } else {
             // Queue the request even if it is invalid, because its reply must follow the replies of the earlier requests.
             current.postponed.append(PostponedCall(words: keyspace.arguments, way: .behind))
@@ -74,7 +75,7 @@ extension StateServer {
     }
 
     /// Returns how the command must be run under strong consistency, or nil if it can be answered immediately.
-    mutating func route(of command: RedisCommand) -> PostponedCall.Route? {
+    mutating func strongConsistencyRoute(for command: RedisCommand) -> PostponedCall.Route? {
         switch command.name {
         case "watch", "auth": return .here
         case "hello": return keyspace.arguments.contains { $0.equalsKeyword("auth") } ? .here : nil
@@ -83,7 +84,8 @@ extension StateServer {
                 return nil
             }
             let ways = transaction.calls.map { call in
-                ["eval", "evalsha"].contains(call.command.name) ? .leader : route(of: call.command)
+                ["eval", "evalsha"].contains(call.command.name)
+                    ? .leader : strongConsistencyRoute(for: call.command)
             }
             return ways.contains(.leader) ? .leader : ways.contains(.here) ? .here : nil
         case "eval", "evalsha": return ensureScriptCached(named: command.name) ? .leader : nil
@@ -93,7 +95,7 @@ extension StateServer {
         return command.flags.isDisjoint(with: [.readonly, .readsCatalog]) ? nil : .here
     }
 
-    mutating func postpone(_ command: RedisCommand, _ way: PostponedCall.Route) {
+    mutating func postponeCurrentRequest(_ command: RedisCommand, route way: PostponedCall.Route) {
         let client = current
         var call = PostponedCall(words: keyspace.arguments, way: way)
         call.isSilent = client.replies == .none || client.replies == .allButThis
@@ -113,9 +115,9 @@ extension StateServer {
     private mutating func ensureScriptCached(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
-        let digest = ScriptCache.digest(script)
+        let digest = ScriptCache.sha1Hex(script)
         if scripts[digest] != nil { return true }
-        guard (try? ScriptHeader(script)) != nil, hooks.scriptEngine?.validationError(of: script) == nil,
+        guard (try? ScriptShebang(script)) != nil, hooks.scriptEngine?.validationError(of: script) == nil,
             scripts.count < Limits.stateScriptsMaximum
         else { return false }
         scripts.add(script, digest)
@@ -149,7 +151,7 @@ extension StateServer {
         var wakes = false
         while count < client.postponed.count, client.postponed[count].way != .behind {
             if wakes, client.postponed[count].way == .here { break }
-            wakes = wakes || mayWake(client.postponed[count], in: client.database)
+            wakes = wakes || mayWakeBlockedClient(client.postponed[count], inDatabase: client.database)
             needsLeader = needsLeader || client.postponed[count].way == .leader
             count += 1
             if client.postponed[count - 1].isLast { break }
@@ -173,15 +175,15 @@ extension StateServer {
     }
 
     /// Appends the leader's replies to the client's output, and continues with its next requests; see `handleLeaderAnswer`.
-    mutating func deliver(_ answer: ForwardedCallsReply, to id: ClientID) {
+    mutating func deliverLeaderReply(_ answer: ForwardedCallsReply, to id: ClientID) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let expected = count - (answer.waiting == nil ? 0 : 1)
         guard answer.replies.count == expected else { return disconnectOnReplyMismatch(on: client) }
         setCurrentClient(client)
         for (call, reply) in zip(client.postponed, answer.replies) {
             if !call.isSilent { keyspace.reply.bytes += reply }
-            if isGuarded { observeLeaderReply(reply, to: call.words) }
-            if keyspace.isTracked { invalidateLeadersReads(call.words, of: client) }
+            if isGuarded { updateAuthAndMonitors(afterReply: reply, to: call.words) }
+            if keyspace.isTracked { invalidateKeysReadAtLeader(call.words, of: client) }
             if call.words[0].equalsKeyword("exec") { endTransaction(client) }
         }
         client.database = answer.database
@@ -222,7 +224,7 @@ extension StateServer {
             while done < count, client.blocked == nil, !client.isClosing,
                 keyspace.reply.bytes.count < Limits.stateUnreadReplyBytesMaximum
             {
-                runPostponed(client)
+                runNextPostponedCall(client)
                 done += 1
             }
             if client.blocked == nil { continuePostponedCalls(client) }
@@ -231,7 +233,7 @@ extension StateServer {
         processWokenClients()
     }
 
-    private mutating func runPostponed(_ client: StateClient) {
+    private mutating func runNextPostponedCall(_ client: StateClient) {
         let call = client.postponed.removeFirst()
         keyspace.arguments = call.words
         // Use the reply mode from when the request arrived.
@@ -277,7 +279,7 @@ extension StateServer {
             client.waitDeadline = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
         }
         keyspace.selected = client.database
-        let group = client.postponed.first.flatMap { keyspace.group(readBy: $0.words) }
+        let group = client.postponed.first.flatMap { keyspace.consumerGroupName(inCommand: $0.words) }
         keyspace.wait = BlockingCondition(
             keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         blockCurrentClient()
@@ -299,8 +301,8 @@ extension StateServer {
     /// Runs a batch of requests on the leader, which may come from any replica, and returns the replies.
     ///
     /// - Parameter isDisturbed: returns whether one of the given keys has changed since the client watched it.
-    package mutating func execute(
-        _ asked: ForwardedCalls, now: Now, isDisturbed: ([ByteString]) -> Bool
+    package mutating func executeForwardedCalls(
+        _ asked: ForwardedCalls, now: Now, watchedKeysChanged isDisturbed: ([ByteString]) -> Bool
     ) -> ForwardedCallsReply {
         setTime(now)
         let asked = adoptForwardedUser(asked)

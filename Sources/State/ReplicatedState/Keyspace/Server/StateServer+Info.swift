@@ -3,49 +3,49 @@
 import Primitives
 
 extension StateServer {
-    mutating func info() {
+    mutating func executeINFO() {
         var asked = keyspace.arguments.dropFirst().map { $0.lowercased.text }
         if asked.isEmpty { asked = ["default"] }
         let isAll = asked.contains("all") || asked.contains("everything")
         let isDefault = asked.contains("default")
         var text = ""
-        func section(_ name: String, _ heading: String, _ fields: [(String, String)]) {
+        func appendInfoSection(_ name: String, _ heading: String, _ fields: [(String, String)]) {
             guard isAll || isDefault && name != "commandstats" || asked.contains(name) else { return }
             if !text.isEmpty { text += "\r\n" }
             text += "# \(heading)\r\n"
             for (key, value) in fields { text += "\(key):\(value)\r\n" }
         }
-        section("server", "Server", serverFields)
-        section("clients", "Clients", clientFields)
-        section("memory", "Memory", memoryFields)
-        section(
+        appendInfoSection("server", "Server", serverFields)
+        appendInfoSection("clients", "Clients", clientFields)
+        appendInfoSection("memory", "Memory", memoryFields)
+        appendInfoSection(
             "persistence", "Persistence",
             [
                 ("loading", "0"), ("async_loading", "0"),
                 ("rdb_changes_since_last_save", String(keyspace.changes)), ("rdb_bgsave_in_progress", "0"),
                 ("aof_enabled", "0"), ("aof_rewrite_in_progress", "0"),
             ])
-        section("stats", "Stats", statisticFields)
-        section(
+        appendInfoSection("stats", "Stats", statisticFields)
+        appendInfoSection(
             "replication", "Replication",
             [("role", "master"), ("connected_slaves", "0"), ("master_repl_offset", "0")])
-        section("cpu", "CPU", cpuFields)
-        section("modules", "Modules", [])
-        section("commandstats", "Commandstats", commandFields)
-        section(
+        appendInfoSection("cpu", "CPU", cpuFields)
+        appendInfoSection("modules", "Modules", [])
+        appendInfoSection("commandstats", "Commandstats", commandFields)
+        appendInfoSection(
             "errorstats", "Errorstats",
             statistics.errorCodes.keys.sorted().map {
                 ("errorstat_" + $0, "count=\(statistics.errorCodes[$0] ?? 0)")
             })
-        for extra in hooks.sections { section(extra.name, extra.heading, extra.fields()) }
-        section("state", "State", stateFields)
-        section("cluster", "Cluster", [("cluster_enabled", "0")])
-        section("keyspace", "Keyspace", keyspaceFields)
-        keyspace.reply.verbatim(Array(text.utf8))
+        for extra in hooks.sections { appendInfoSection(extra.name, extra.heading, extra.fields()) }
+        appendInfoSection("state", "State", stateFields)
+        appendInfoSection("cluster", "Cluster", [("cluster_enabled", "0")])
+        appendInfoSection("keyspace", "Keyspace", keyspaceFields)
+        keyspace.reply.writeVerbatim(Array(text.utf8))
     }
 
     /// Implements MEMORY STATS, which reports the figures of INFO under different names.
-    mutating func describeMemory() {
+    mutating func executeMemoryStats() {
         let figures = Dictionary(uniqueKeysWithValues: memoryFields)
         let names: [(String, String)] = [
             ("total.allocated", "used_memory"), ("replication.backlog", "mem_replication_backlog"),
@@ -58,7 +58,7 @@ extension StateServer {
     }
 
     mutating func replyWithVersion() {
-        keyspace.reply.verbatim(
+        keyspace.reply.writeVerbatim(
             Array("mesh, with the commands of Redis ver. \(StateServer.redisVersion)\n".utf8))
     }
 
@@ -106,15 +106,15 @@ extension StateServer {
     private var cpuFields: [(String, String)] {
         guard let time = configuration.system.processorTime?() else { return [] }
         return [
-            ("used_cpu_sys", Self.decimal(time.system, 1_000_000)),
-            ("used_cpu_user", Self.decimal(time.user, 1_000_000)),
+            ("used_cpu_sys", Self.formatDecimal(time.system, dividedBy: 1_000_000)),
+            ("used_cpu_user", Self.formatDecimal(time.user, dividedBy: 1_000_000)),
         ]
     }
 
     private var commandFields: [(String, String)] {
         zip(table.numbered, statistics.calls).compactMap { command, counts in
             guard counts.calls + counts.rejected > 0 else { return nil }
-            let each = Self.decimal(Int(counts.nanoseconds / 10) / max(counts.calls, 1), 100)
+            let each = Self.formatDecimal(Int(counts.nanoseconds / 10) / max(counts.calls, 1), dividedBy: 100)
             return (
                 "cmdstat_" + command.name,
                 "calls=\(counts.calls),usec=\(counts.nanoseconds / 1000),usec_per_call=\(each),"
@@ -124,7 +124,7 @@ extension StateServer {
     }
 
     /// Formats `parts / whole`, where `whole` is a power of ten.
-    private static func decimal(_ parts: Int, _ whole: Int) -> String {
+    private static func formatDecimal(_ parts: Int, dividedBy whole: Int) -> String {
         "\(parts / whole)." + String(parts % whole + whole).dropFirst()
     }
 

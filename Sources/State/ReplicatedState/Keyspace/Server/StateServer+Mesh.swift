@@ -13,31 +13,31 @@ package struct ReplicaDescription: Sendable {
 }
 
 extension StateServer {
-    mutating func replicaInfo() throws(RedisError) {
+    mutating func replyWithReplicaInfo() throws(RedisError) {
         guard let section = hooks.sections.first(where: { $0.name == "crdt" }) else { throw noReplicasError }
         let fields = section.fields()
-        keyspace.reply.map(fields.count)
+        keyspace.reply.writeMapHeader(fields.count)
         for (name, value) in fields {
-            keyspace.reply.bulk(name)
-            keyspace.reply.bulk(value)
+            keyspace.reply.writeBulk(name)
+            keyspace.reply.writeBulk(value)
         }
     }
 
     mutating func listReplicas() throws(RedisError) {
         guard let replicas = hooks.replicas?() else { throw noReplicasError }
-        keyspace.reply.array(replicas.count)
+        keyspace.reply.writeArrayHeader(replicas.count)
         for replica in replicas {
-            keyspace.reply.map(5)
-            keyspace.reply.bulk("replica")
-            keyspace.reply.bulk(replica.name)
-            keyspace.reply.bulk("standing")
-            keyspace.reply.bulk(replica.standing)
-            keyspace.reply.bulk("connected")
-            keyspace.reply.integer(replica.isConnected ? 1 : 0)
-            keyspace.reply.bulk("changes")
-            keyspace.reply.integer(Int(clamping: replica.changes))
-            keyspace.reply.bulk("seen")
-            keyspace.reply.bulk(replica.seen.map { "\($0.name):\($0.counter)" }.joined(separator: ","))
+            keyspace.reply.writeMapHeader(5)
+            keyspace.reply.writeBulk("replica")
+            keyspace.reply.writeBulk(replica.name)
+            keyspace.reply.writeBulk("standing")
+            keyspace.reply.writeBulk(replica.standing)
+            keyspace.reply.writeBulk("connected")
+            keyspace.reply.writeInteger(replica.isConnected ? 1 : 0)
+            keyspace.reply.writeBulk("changes")
+            keyspace.reply.writeInteger(Int(clamping: replica.changes))
+            keyspace.reply.writeBulk("seen")
+            keyspace.reply.writeBulk(replica.seen.map { "\($0.name):\($0.counter)" }.joined(separator: ","))
         }
     }
 
@@ -51,7 +51,7 @@ extension StateServer {
             throw RedisError("'\(word)' is not a valid replica name: see CRDT.REPLICAS")
         }
         if let refusal = forget(hash) { throw RedisError(refusal) }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     private var noReplicasError: RedisError { RedisError("this state has no replicas") }

@@ -13,7 +13,7 @@ struct CallStatistics: Sendable {
     var failed = 0
 }
 
-struct SlowCall {
+struct SlowLogEntry {
     let number: Int
     let time: WallTime
     let microseconds: Int
@@ -22,7 +22,7 @@ struct SlowCall {
     let name: ByteString
 }
 
-struct LatencyEvent {
+struct LatencyHistory {
     /// The highest latency of each second, newest last.
     var samples: [(second: Int64, milliseconds: Int)] = []
     var longest = 0
@@ -31,13 +31,15 @@ struct LatencyEvent {
 extension StateServer {
     /// The thresholds, in nanoseconds, for the slow log and for LATENCY events.
     var slowLogThreshold: UInt64 {
-        StateServer.duration(integerSetting("slowlog-log-slower-than"), least: 0, unit: 1_000)
+        StateServer.thresholdNanoseconds(
+            integerSetting("slowlog-log-slower-than"), disabledBelow: 0, unit: 1_000)
     }
     var latencyThreshold: UInt64 {
-        StateServer.duration(integerSetting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
+        StateServer.thresholdNanoseconds(
+            integerSetting("latency-monitor-threshold"), disabledBelow: 1, unit: 1_000_000)
     }
 
-    private static func duration(_ count: Int, least: Int, unit: UInt64) -> UInt64 {
+    private static func thresholdNanoseconds(_ count: Int, disabledBelow least: Int, unit: UInt64) -> UInt64 {
         count < least ? .max : UInt64(min(count, 1 << 40)) * unit
     }
 
@@ -47,11 +49,11 @@ extension StateServer {
         let duration = tick &- start
         statistics.calls[command.number].calls &+= 1
         statistics.calls[command.number].nanoseconds &+= duration
-        if duration >= observedDuration { observeCommand(command, duration) }
+        if duration >= observedDuration { logCommandForMonitoring(command, nanoseconds: duration) }
     }
 
     /// Counts an error by its code.
-    mutating func noteError(_ text: ByteString) {
+    mutating func countError(_ text: ByteString) {
         if keyspace.isInScript { administration.scriptError = text }
         statistics.errors &+= 1
         let code = text.bytes.prefix(32).prefix { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: ":") }
@@ -64,20 +66,22 @@ extension StateServer {
     }
 
     /// Counts the call in `keyspace.arguments` as rejected.
-    mutating func noteRejection(_ text: ByteString) {
-        noteError(text)
-        if let command = table.command(calledBy: keyspace.arguments) {
+    mutating func countRejectedCall(_ text: ByteString) {
+        countError(text)
+        if let command = table.command(forArguments: keyspace.arguments) {
             statistics.calls[command.number].rejected += 1
         }
     }
 
-    private mutating func observeCommand(_ command: RedisCommand, _ duration: UInt64) {
+    private mutating func logCommandForMonitoring(_ command: RedisCommand, nanoseconds duration: UInt64) {
         if !command.flags.contains(.skipMonitor) { queueMonitorLine(command, keyspace.arguments) }
         if duration >= latencyThreshold {
-            noteLatency(command.flags.contains(.fast) ? "fast-command" : "command", Int(duration / 1_000_000))
+            recordLatencySample(
+                event: command.flags.contains(.fast) ? "fast-command" : "command",
+                milliseconds: Int(duration / 1_000_000))
         }
         guard duration >= slowLogThreshold, !command.flags.contains(.skipSlowlog) else { return }
-        let all = redacted(command, keyspace.arguments)
+        let all = redactedArguments(command, keyspace.arguments)
         var words = all.prefix(all.count > 32 ? 31 : 32).map { word in
             word.count <= 128
                 ? word
@@ -85,7 +89,7 @@ extension StateServer {
         }
         if all.count > 32 { words.append(ByteString("... (\(all.count - 31) more arguments)")) }
         administration.slowCalls.append(
-            SlowCall(
+            SlowLogEntry(
                 number: administration.slowCallCount, time: now.wall, microseconds: Int(duration / 1000),
                 words: words,
                 address: current.address, name: current.name))
@@ -95,7 +99,9 @@ extension StateServer {
     }
 
     /// Returns the arguments of a call with passwords replaced by `(redacted)`.
-    private func redacted(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> [ByteString] {
+    private func redactedArguments(_ command: RedisCommand, _ words: ContiguousArray<ByteString>)
+        -> [ByteString]
+    {
         words.indices.map { position in
             let isSecret =
                 switch command.name {
@@ -118,29 +124,29 @@ extension StateServer {
             ? try keyspace.countArgument(2, atLeast: -1, or: "count should be greater than or equal to -1")
             : 10
         let calls = administration.slowCalls.suffix(count < 0 ? .max : count).reversed()
-        keyspace.reply.array(calls.count)
+        keyspace.reply.writeArrayHeader(calls.count)
         for call in calls {
-            keyspace.reply.array(6)
+            keyspace.reply.writeArrayHeader(6)
             for number in [call.number, Int(call.time.seconds), call.microseconds] {
-                keyspace.reply.integer(number)
+                keyspace.reply.writeInteger(number)
             }
             replyWithArray(call.words)
-            keyspace.reply.bulk(call.address)
-            keyspace.reply.bulk(call.name)
+            keyspace.reply.writeBulk(call.address)
+            keyspace.reply.writeBulk(call.name)
         }
     }
 
-    mutating func countSlowCalls() { keyspace.reply.integer(administration.slowCalls.count) }
+    mutating func countSlowCalls() { keyspace.reply.writeInteger(administration.slowCalls.count) }
 
     mutating func resetSlowCalls() {
         administration.slowCalls = []
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     // MARK: LATENCY
 
-    private func noteLatency(_ name: String, _ milliseconds: Int) {
-        var event = administration.latencies[name] ?? LatencyEvent()
+    private func recordLatencySample(event name: String, milliseconds: Int) {
+        var event = administration.latencies[name] ?? LatencyHistory()
         let same =
             event.samples.last?.second == now.wall.seconds ? event.samples.removeLast().milliseconds : 0
         event.samples = event.samples.suffix(159) + [(now.wall.seconds, max(same, milliseconds))]
@@ -149,24 +155,24 @@ extension StateServer {
     }
 
     mutating func listLatencies() {
-        keyspace.reply.array(administration.latencies.count)
+        keyspace.reply.writeArrayHeader(administration.latencies.count)
         for name in administration.latencies.keys.sorted() {
             guard let event = administration.latencies[name], let last = event.samples.last else { continue }
-            keyspace.reply.array(4)
-            keyspace.reply.bulk(name)
+            keyspace.reply.writeArrayHeader(4)
+            keyspace.reply.writeBulk(name)
             for number in [Int(last.second), last.milliseconds, event.longest] {
-                keyspace.reply.integer(number)
+                keyspace.reply.writeInteger(number)
             }
         }
     }
 
     mutating func listLatencyHistory() {
         let samples = administration.latencies[keyspace.arguments[2].text]?.samples ?? []
-        keyspace.reply.array(samples.count)
+        keyspace.reply.writeArrayHeader(samples.count)
         for sample in samples {
-            keyspace.reply.array(2)
-            keyspace.reply.integer(sample.second)
-            keyspace.reply.integer(sample.milliseconds)
+            keyspace.reply.writeArrayHeader(2)
+            keyspace.reply.writeInteger(sample.second)
+            keyspace.reply.writeInteger(sample.milliseconds)
         }
     }
 
@@ -175,18 +181,18 @@ extension StateServer {
         let before = administration.latencies.count
         if names.isEmpty { administration.latencies = [:] }
         for name in names { administration.latencies[name.text] = nil }
-        keyspace.reply.integer(before - administration.latencies.count)
+        keyspace.reply.writeInteger(before - administration.latencies.count)
     }
 
     // MARK: MONITOR
 
-    mutating func monitor() throws(RedisError) {
+    mutating func executeMONITOR() throws(RedisError) {
         guard keyspace.mayWait else { throw RedisError("MONITOR isn't allowed for DENY BLOCKING client") }
         guard !current.isMonitor else { return }
         current.isMonitor = true
         administration.monitors.append(current.id)
-        updateCommandGuards()
-        keyspace.reply.ok()
+        updateCommandCheckFlags()
+        keyspace.reply.writeOK()
     }
 
     mutating func stopMonitor(_ client: StateClient) {
@@ -194,7 +200,7 @@ extension StateServer {
         client.isMonitor = false
         administration.monitors.removeAll { $0 == client.id }
         if administration.monitors.isEmpty { administration.monitorLines = [] }
-        updateCommandGuards()
+        updateCommandCheckFlags()
     }
 
     /// Queues a MONITOR line for a call of the current client. A forwarded call is shown on the replica that its client is
@@ -207,7 +213,7 @@ extension StateServer {
         let time = "\(now.wall.seconds)." + String(now.wall.milliseconds % 1000 + 1000).dropFirst() + "000"
         var line = Array(
             "+\(time) [\(keyspace.selected) \(keyspace.isInScript ? "lua" : current.address)]".utf8)
-        for word in redacted(command, words) {
+        for word in redactedArguments(command, words) {
             line += [32, 34]
             for byte in word.bytes {
                 switch byte {
@@ -223,13 +229,13 @@ extension StateServer {
     }
 
     /// Handles the leader's reply to a call of the current client: updates its authentication, and shows the call to monitors.
-    func observeLeaderReply(_ reply: [UInt8], to words: ContiguousArray<ByteString>) {
-        if reply.first == UInt8(ascii: "+") { keepAuthenticated(current, after: words) }
+    func updateAuthAndMonitors(afterReply reply: [UInt8], to words: ContiguousArray<ByteString>) {
+        if reply.first == UInt8(ascii: "+") { keepAuthenticated(current, afterCommand: words) }
         guard !administration.monitors.isEmpty else { return }
         if words[0].equalsKeyword("exec") {
             for call in current.transaction?.calls ?? [] { queueMonitorLine(call.command, call.arguments) }
         }
-        if let command = table.command(calledBy: words) { queueMonitorLine(command, words) }
+        if let command = table.command(forArguments: words) { queueMonitorLine(command, words) }
     }
 
     mutating func flushMonitorLines() {
@@ -237,7 +243,7 @@ extension StateServer {
         guard !lines.isEmpty else { return }
         administration.monitorLines = []
         for id in administration.monitors {
-            if let client = clients[id] { push(to: client) { $0.bytes += lines } }
+            if let client = clients[id] { sendPushMessage(to: client) { $0.bytes += lines } }
         }
     }
 }

@@ -17,14 +17,14 @@ extension StateServer {
         let end = now.monotonic + .milliseconds(UInt64(min(duration, 1 << 40)))
         let earlier = administration.pause
         administration.pause = (max(end, earlier?.end ?? end), isOfAll || earlier?.isOfAll == true)
-        updateCommandGuards()
-        keyspace.reply.ok()
+        updateCommandCheckFlags()
+        keyspace.reply.writeOK()
     }
 
     mutating func unpauseClients() {
         endPause()
-        updateCommandGuards()
-        keyspace.reply.ok()
+        updateCommandCheckFlags()
+        keyspace.reply.writeOK()
     }
 
     mutating func endPause() {
@@ -35,7 +35,7 @@ extension StateServer {
 
     /// Holds the current request if CLIENT PAUSE applies to it, and returns whether it did. A request already passed to the Raft
     /// group isn't held.
-    mutating func holdIfPaused(_ client: StateClient) -> Bool {
+    mutating func holdRequestIfPaused(_ client: StateClient) -> Bool {
         guard let pause = administration.pause, !isDeciding, client.isAuthenticated,
             let command = try? lookUpCurrentCommand(), pause.isOfAll || mayWrite(command, keyspace.arguments)
         else { return false }
@@ -61,14 +61,14 @@ extension StateServer {
     }
 
     private func mayWrite(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> Bool {
-        func writes(_ script: ByteString?) -> Bool {
-            script.flatMap { try? ScriptHeader($0) }?.writesNothing != true
+        func scriptMayWrite(_ script: ByteString?) -> Bool {
+            script.flatMap { try? ScriptShebang($0) }?.writesNothing != true
         }
         switch command.name {
         case "exec":
             return current.transaction?.calls.contains { mayWrite($0.command, $0.arguments) } ?? false
-        case "eval": return writes(words[1])
-        case "evalsha": return writes(scripts[words[1]])
+        case "eval": return scriptMayWrite(words[1])
+        case "evalsha": return scriptMayWrite(scripts[words[1]])
         case "fcall":
             return administration.functions[words[1].lowercased]?.function.header.writesNothing != true
         // Redis treats PFCOUNT as a write, because it caches the count, so pause it here too.

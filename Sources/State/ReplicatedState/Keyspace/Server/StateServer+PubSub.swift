@@ -7,12 +7,12 @@ import Primitives
 enum ShardChannel {
     private static let marker = Array("\0mesh-shard:".utf8)
 
-    static func channel(_ name: ByteString, _ isShard: Bool) -> ByteString {
+    static func internalChannelName(_ name: ByteString, isShard: Bool) -> ByteString {
         isShard ? ByteString(marker + name.bytes) : name
     }
 
     /// Returns a shard channel's name without the marker, or nil for an ordinary channel.
-    static func name(of channel: ByteString) -> ByteString? {
+    static func shardChannelName(of channel: ByteString) -> ByteString? {
         channel.starts(with: marker) ? ByteString(Array(channel.bytes[marker.count...])) : nil
     }
 }
@@ -22,7 +22,7 @@ extension StateServer {
 
     mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(RedisError) {
         for index in 1..<keyspace.arguments.count {
-            let name = ShardChannel.channel(keyspace.arguments[index], isShard)
+            let name = ShardChannel.internalChannelName(keyspace.arguments[index], isShard: isShard)
             let has = isPattern ? current.patterns.contains(name) : current.channels.contains(name)
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
@@ -38,11 +38,14 @@ extension StateServer {
     }
 
     mutating func unsubscribe(isPattern: Bool, isShard: Bool = false) {
-        var names = keyspace.arguments.dropFirst().map { ShardChannel.channel($0, isShard) }
+        var names = keyspace.arguments.dropFirst().map {
+            ShardChannel.internalChannelName($0, isShard: isShard)
+        }
         if names.isEmpty {
             names =
                 isPattern
-                ? current.patterns : current.channels.filter { (ShardChannel.name(of: $0) != nil) == isShard }
+                ? current.patterns
+                : current.channels.filter { (ShardChannel.shardChannelName(of: $0) != nil) == isShard }
         }
         let kind = isPattern ? "punsubscribe" : isShard ? "sunsubscribe" : "unsubscribe"
         if names.isEmpty { return writeSubscriptionReply(kind, nil, isShard) }
@@ -58,14 +61,14 @@ extension StateServer {
     }
 
     private mutating func writeSubscriptionReply(_ kind: String, _ name: ByteString?, _ isShard: Bool) {
-        keyspace.reply.push(3)
-        keyspace.reply.bulk(kind)
+        keyspace.reply.writePushHeader(3)
+        keyspace.reply.writeBulk(kind)
         if let name {
-            keyspace.reply.bulk(ShardChannel.name(of: name) ?? name)
+            keyspace.reply.writeBulk(ShardChannel.shardChannelName(of: name) ?? name)
         } else {
-            keyspace.reply.null()
+            keyspace.reply.writeNull()
         }
-        keyspace.reply.integer(
+        keyspace.reply.writeInteger(
             isShard ? current.shardChannelCount : current.subscriptions - current.shardChannelCount)
     }
 
@@ -90,11 +93,11 @@ extension StateServer {
 
     // MARK: Publishing
 
-    mutating func publish(isShard: Bool = false) {
-        let channel = ShardChannel.channel(keyspace.arguments[1], isShard)
+    mutating func executePUBLISH(isShard: Bool = false) {
+        let channel = ShardChannel.internalChannelName(keyspace.arguments[1], isShard: isShard)
         let message = keyspace.arguments[2]
         let count = publish(message, to: channel)
-        keyspace.reply.integer(count)
+        keyspace.reply.writeInteger(count)
         hooks.published(channel, message)
     }
 
@@ -102,16 +105,17 @@ extension StateServer {
     @discardableResult
     package mutating func publish(_ message: ByteString, to channel: ByteString) -> Int {
         var count = 0
-        let shard = ShardChannel.name(of: channel)
+        let shard = ShardChannel.shardChannelName(of: channel)
         for id in channels[channel] ?? [] {
-            deliver(to: id, [(shard == nil ? "message" : "smessage", shard ?? channel), ("", message)])
+            deliverPubSubMessage(
+                to: id, [(shard == nil ? "message" : "smessage", shard ?? channel), ("", message)])
             count += 1
         }
         for index in 0..<patterns.count where shard == nil {
             let pattern = patterns[index].key
             guard GlobPattern(pattern).matches(channel) else { continue }
             for id in patterns[index].value {
-                deliver(to: id, [("pmessage", pattern), ("", channel), ("", message)])
+                deliverPubSubMessage(to: id, [("pmessage", pattern), ("", channel), ("", message)])
                 count += 1
             }
         }
@@ -119,9 +123,9 @@ extension StateServer {
     }
 
     /// Publishes the pending keyspace events to their subscribers.
-    mutating func publishEvents() {
+    mutating func publishKeyspaceEvents() {
         if keyspace.events.isEmpty { return }
-        let events = keyspace.takeEvents()
+        let events = keyspace.takeKeyEvents()
         if channels.isEmpty, patterns.isEmpty { return }
         let classes = keyspace.settings.events
         for event in events {
@@ -135,19 +139,20 @@ extension StateServer {
         }
     }
 
-    private mutating func deliver(to id: ClientID, _ parts: [(kind: String, value: ByteString)]) {
+    private mutating func deliverPubSubMessage(to id: ClientID, _ parts: [(kind: String, value: ByteString)])
+    {
         guard let client = clients[id] else { return }
-        push(to: client) { reply in
-            reply.push(parts.count + 1)
+        sendPushMessage(to: client) { reply in
+            reply.writePushHeader(parts.count + 1)
             for (kind, value) in parts {
-                if !kind.isEmpty { reply.bulk(kind) }
-                reply.bulk(value)
+                if !kind.isEmpty { reply.writeBulk(kind) }
+                reply.writeBulk(value)
             }
         }
     }
 
     /// Appends a push message to the client's output. Closes the connection instead if it has too much unsent output.
-    mutating func push(to client: StateClient, _ write: (inout RESPWriter) -> Void) {
+    mutating func sendPushMessage(to client: StateClient, _ write: (inout RESPWriter) -> Void) {
         if client.isClosing { return }
         let origin = current
         let selected = keyspace.selected
@@ -179,19 +184,20 @@ extension StateServer {
 
     func channelNames(isShard: Bool) -> [ByteString] {
         isShard
-            ? channels.keys.compactMap(ShardChannel.name)
-            : channels.keys.filter { ShardChannel.name(of: $0) == nil }
+            ? channels.keys.compactMap(ShardChannel.shardChannelName)
+            : channels.keys.filter { ShardChannel.shardChannelName(of: $0) == nil }
     }
 
     mutating func countSubscribers(isShard: Bool = false) {
         // Reply with a flat array of pairs rather than a map, even in RESP3.
-        keyspace.reply.array(2 * (keyspace.arguments.count - 2))
+        keyspace.reply.writeArrayHeader(2 * (keyspace.arguments.count - 2))
         for index in 2..<max(keyspace.arguments.count, 2) {
             let name = keyspace.arguments[index]
-            keyspace.reply.bulk(name)
-            keyspace.reply.integer(channels[ShardChannel.channel(name, isShard)]?.count ?? 0)
+            keyspace.reply.writeBulk(name)
+            keyspace.reply.writeInteger(
+                channels[ShardChannel.internalChannelName(name, isShard: isShard)]?.count ?? 0)
         }
     }
 
-    mutating func countPatterns() { keyspace.reply.integer(patterns.count) }
+    mutating func countPatternSubscriptions() { keyspace.reply.writeInteger(patterns.count) }
 }

@@ -32,7 +32,7 @@ extension StateServer {
         swap(&parser, &client.parser)
         defer {
             swap(&parser, &client.parser)
-            if !client.isHungry || client.unreadInput > 0 { updateUnreadInput(client) }
+            if !client.isHungry || client.unreadInput > 0 { updateUnreadInputCount(client) }
         }
         parser.bulkBytesMaximum = keyspace.settings.stringBytesMaximum
         parser.requestBytesMaximum = keyspace.settings.requestBytesMaximum
@@ -53,7 +53,7 @@ extension StateServer {
                 if keyspace.arguments.capacity > Limits.stateArgumentsKept { keyspace.arguments = [] }
                 return
             case .violation(let text):
-                keyspace.reply.error("ERR Protocol error: " + text)
+                keyspace.reply.writeError("ERR Protocol error: " + text)
                 client.isClosing = true
                 return
             case .request:
@@ -68,7 +68,7 @@ extension StateServer {
     }
 
     /// Updates the count of bytes that the client has sent and that haven't run yet.
-    private mutating func updateUnreadInput(_ client: StateClient) {
+    private mutating func updateUnreadInputCount(_ client: StateClient) {
         let unread = client.isHungry || clients[client.id] == nil ? 0 : client.parser.pendingBytes
         unreadInput += unread - client.unreadInput
         client.unreadInput = unread
@@ -95,20 +95,20 @@ extension StateServer {
 
     /// Runs the request that is in the keyspace's arguments.
     mutating func runCurrentRequest(_ client: StateClient) {
-        if isGuarded, holdIfPaused(client) { return }
+        if isGuarded, holdRequestIfPaused(client) { return }
         statistics.commands &+= 1
         let start = keyspace.reply.bytes.count
         let mode = client.replies
         let elements = keyspace.large.elements
-        dispatch()
-        if keyspace.large.isDeferred { startJob(for: client) }
+        dispatchCurrentRequest()
+        if keyspace.large.isDeferred { startCommandJob(for: client) }
         if keyspace.large.elements != elements, !isShared { client.seen = keyspace.large.batch }
         if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
         if mode != .all || client.replies != .all { applyReplyMode(client, mode, from: start) }
         if !keyspace.disturbed.isEmpty { markWatchersDirty() }
         if !keyspace.ready.isEmpty { serveBlockedClients() }
-        if !keyspace.events.isEmpty { publishEvents() }
-        if keyspace.isTracked { finishTracking(client) }
+        if !keyspace.events.isEmpty { publishKeyspaceEvents() }
+        if keyspace.isTracked { finishTrackingAfterRequest(client) }
         if isGuarded { flushMonitorLines() }
     }
 
@@ -116,7 +116,7 @@ extension StateServer {
     mutating func replaceOversizedReply(from start: Int) {
         keyspace.reply.isTooLong = false
         keyspace.reply.bytes = Array(keyspace.reply.bytes.prefix(start))
-        keyspace.reply.error(
+        keyspace.reply.writeError(
             "ERR the reply is longer than \(keyspace.reply.bytesMaximum) bytes: request less data"
                 + (keyspace.isInScript ? "" : ", or raise `memory` in the workload's config"))
     }
@@ -137,7 +137,7 @@ extension StateServer {
         }
     }
 
-    private mutating func dispatch() {
+    private mutating func dispatchCurrentRequest() {
         let isPostponed = isShared && !isDeciding
         if isPostponed, postponeIfOthersPending() { return }
         let command: RedisCommand
@@ -145,13 +145,15 @@ extension StateServer {
             command = try lookUpCurrentCommand()
             try checkCommandAllowed(command)
         } catch {
-            return isHTTPRequest ? refuseHTTP() : rejectCommand(error)
+            return isHTTPRequest ? refuseHTTPRequest() : rejectCommand(error)
         }
         if current.isInTransaction, !Self.bypassesTransactionQueue(command) {
             return queueInTransaction(command)
         }
-        if isPostponed, let way = route(of: command) { return postpone(command, way) }
-        call(command)
+        if isPostponed, let way = strongConsistencyRoute(for: command) {
+            return postponeCurrentRequest(command, route: way)
+        }
+        executeCommand(command)
     }
 
     /// Whether the request looks like HTTP (`POST` or `Host:`). A program that fetches URLs for others can be tricked into
@@ -160,7 +162,7 @@ extension StateServer {
         keyspace.arguments[0].equalsKeyword("post") || keyspace.arguments[0].equalsKeyword("host:")
     }
 
-    private mutating func refuseHTTP() {
+    private mutating func refuseHTTPRequest() {
         current.isClosing = true
         guard now.monotonic >= nextNotice else { return }
         nextNotice = now.monotonic + Limits.stateNoticeInterval
@@ -172,17 +174,17 @@ extension StateServer {
     /// Rejects the current command with `error`, and makes its transaction fail, if there is one.
     private mutating func rejectCommand(_ error: RedisError) {
         guard keyspace.arguments[0].equalsKeyword("exec") else {
-            noteRejection(error.text)
+            countRejectedCall(error.text)
             current.transaction?.hasFailed = true
-            return keyspace.reply.error(error.text)
+            return keyspace.reply.writeError(error.text)
         }
         endTransaction(current)
         let prefix = Array("ERR ".utf8)
         let reason =
             error.text.starts(with: prefix) ? error.text.bytes.dropFirst(4) : error.text.bytes[...]
         let text = Array("EXECABORT Transaction discarded because of: ".utf8) + reason
-        noteRejection(ByteString(text))
-        keyspace.reply.error(ByteString(text))
+        countRejectedCall(ByteString(text))
+        keyspace.reply.writeError(ByteString(text))
     }
 
     /// Looks up the command or subcommand named by the current arguments, and checks their count.
@@ -209,12 +211,14 @@ extension StateServer {
 
     private mutating func unknownCommandError() -> RedisError {
         // Cut each argument at its first zero byte, as Redis's C strings do.
-        func word(_ argument: ByteString) -> ArraySlice<UInt8> { argument.bytes.prefix { $0 != 0 } }
-        var text = Array("unknown command '".utf8) + word(keyspace.arguments[0]).prefix(128)
+        func truncatedAtZeroByte(_ argument: ByteString) -> ArraySlice<UInt8> {
+            argument.bytes.prefix { $0 != 0 }
+        }
+        var text = Array("unknown command '".utf8) + truncatedAtZeroByte(keyspace.arguments[0]).prefix(128)
         text += Array("', with args beginning with: ".utf8)
         var left = 128
         for argument in keyspace.arguments.dropFirst() where left > 0 {
-            let quoted = [UInt8(ascii: "'")] + word(argument).prefix(left) + Array("' ".utf8)
+            let quoted = [UInt8(ascii: "'")] + truncatedAtZeroByte(argument).prefix(left) + Array("' ".utf8)
             text += quoted
             left -= quoted.count
         }
@@ -277,7 +281,7 @@ extension StateServer {
                 "\(command.name.uppercased()) is not available under `consistency: "
                     + "\(configuration.consistency.rawValue)`")
         }
-        guard configuration.consistency == .eventual, command.isConditional(keyspace.arguments) else {
+        guard configuration.consistency == .eventual, command.isConditionalWrite(keyspace.arguments) else {
             return
         }
         statistics.conditionalCommands &+= 1
@@ -307,7 +311,7 @@ extension StateServer {
     }
 
     /// Runs a command that has passed all checks.
-    mutating func call(_ command: RedisCommand) {
+    mutating func executeCommand(_ command: RedisCommand) {
         // The command usually repeats, and skipping the assignment avoids reference counting.
         if keyspace.command !== command { keyspace.command = command }
         if current.lastCommand !== command { current.lastCommand = command }
@@ -319,19 +323,19 @@ extension StateServer {
             case .container: throw .wrongArgumentCount(command.name)
             }
         } catch {
-            noteError(error.text)
+            countError(error.text)
             statistics.calls[command.number].failed += 1
-            keyspace.reply.error(error.text)
+            keyspace.reply.writeError(error.text)
         }
         recordCallStatistics(command, since: start)
-        if keyspace.isTracked { updateTracking(command) }
+        if keyspace.isTracked { updateClientTracking(after: command) }
         if keyspace.wait != nil { blockCurrentClient() }
     }
 }
 
 extension RedisCommand {
     /// Returns whether this call's effect depends on the existing data, as with SET NX; see `Condition`.
-    func isConditional(_ arguments: ContiguousArray<ByteString>) -> Bool {
+    func isConditionalWrite(_ arguments: ContiguousArray<ByteString>) -> Bool {
         switch conditional {
         case .never: return false
         case .always: return true

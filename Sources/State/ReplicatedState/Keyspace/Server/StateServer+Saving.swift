@@ -10,13 +10,13 @@ extension StateServer {
             throw .syntax
         }
         try beginSnapshot()
-        keyspace.reply.simple("Background saving started")
+        keyspace.reply.writeSimpleString("Background saving started")
     }
 
     /// Rewrites the log by taking a snapshot, which replaces it.
-    mutating func rewriteLog() throws(RedisError) {
+    mutating func executeBGREWRITEAOF() throws(RedisError) {
         try beginSnapshot()
-        keyspace.reply.simple("Background append only file rewriting started")
+        keyspace.reply.writeSimpleString("Background append only file rewriting started")
     }
 
     private func beginSnapshot() throws(RedisError) {
@@ -24,14 +24,14 @@ extension StateServer {
         begin()
     }
 
-    mutating func save() throws(RedisError) {
+    mutating func rejectSaveCommand() throws(RedisError) {
         throw RedisError(
             "SAVE would block all clients: writes are already logged according to `fsync`; use"
                 + " BGSAVE to create a snapshot")
     }
 
     /// Implements LASTSAVE. If there is no snapshot, replies with the server's start time, as Redis does.
-    mutating func lastSave() {
-        keyspace.reply.integer((hooks.lastSnapshot() ?? started.wall).milliseconds / 1000)
+    mutating func replyWithLastSaveTime() {
+        keyspace.reply.writeInteger((hooks.lastSnapshot() ?? started.wall).milliseconds / 1000)
     }
 }

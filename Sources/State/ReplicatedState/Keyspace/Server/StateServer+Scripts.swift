@@ -13,19 +13,19 @@ package protocol ScriptEngine: AnyObject {
     /// Runs a script, and returns the reply to the client, encoded in RESP `version`. `call` runs one command for the script, and
     /// returns its reply in the RESP version that the script has chosen.
     func runScript(
-        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        _ script: ScriptSource, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8]
 
     /// Sets the clients that will wait while the next script runs. Called with nil when that script has finished.
-    func setWaitingClients(_ clients: WaitingClients?)
+    func setWaitingClients(_ clients: ClientsWaitingForScript?)
 }
 
 extension ScriptEngine {
-    package func setWaitingClients(_ clients: WaitingClients?) {}
+    package func setWaitingClients(_ clients: ClientsWaitingForScript?) {}
 }
 
-package enum Script {
+package enum ScriptSource {
     case text(ByteString)
     case function(ByteString, library: ByteString, code: ByteString)
 }
@@ -44,7 +44,7 @@ package struct ScriptCache {
 
     init(hash: SeededHash) { scripts = HashTable(hash: hash) }
 
-    static func digest(_ script: ByteString) -> ByteString { ByteString(SHA.sha1(script.bytes).hex) }
+    static func sha1Hex(_ script: ByteString) -> ByteString { ByteString(SHA.sha1(script.bytes).hex) }
 
     var count: Int { scripts.count }
     subscript(digest: ByteString) -> ByteString? { scripts[digest.lowercased] }
@@ -60,16 +60,16 @@ extension StateServer {
         return engine
     }
 
-    mutating func evaluate(isReadOnly: Bool) throws(RedisError) {
+    mutating func executeEVAL(isReadOnly: Bool) throws(RedisError) {
         let engine = try requireScriptEngine()
         let script = keyspace.arguments[1]
-        let digest = ScriptCache.digest(script)
+        let digest = ScriptCache.sha1Hex(script)
         if scripts[digest] == nil {
-            _ = try ScriptHeader(script)
+            _ = try ScriptShebang(script)
             if let problem = engine.validationError(of: script) { throw RedisError(problem) }
             try cacheScript(script, digest)
         }
-        try run(.text(script), ScriptHeader(script), engine, isReadOnly)
+        try runScript(.text(script), ScriptShebang(script), engine, isReadOnly)
     }
 
     mutating func evaluateCachedScript(isReadOnly: Bool) throws(RedisError) {
@@ -77,7 +77,7 @@ extension StateServer {
         guard let script = scripts[keyspace.arguments[1]] else {
             throw RedisError(coded: "NOSCRIPT No matching script. Please use EVAL.")
         }
-        try run(.text(script), ScriptHeader(script), engine, isReadOnly)
+        try runScript(.text(script), ScriptShebang(script), engine, isReadOnly)
     }
 
     private mutating func cacheScript(_ script: ByteString, _ digest: ByteString) throws(RedisError) {
@@ -87,8 +87,8 @@ extension StateServer {
         scripts.add(script, digest)
     }
 
-    mutating func run(
-        _ script: Script, _ header: ScriptHeader, _ engine: any ScriptEngine, _ isReadOnly: Bool
+    mutating func runScript(
+        _ script: ScriptSource, _ header: ScriptShebang, _ engine: any ScriptEngine, _ isReadOnly: Bool
     ) throws(RedisError) {
         let arguments = keyspace.arguments
         let count = try keyspace.integerArgument(2)
@@ -110,7 +110,7 @@ extension StateServer {
         engine.setWaitingClients(waitingClients)
         let reply = engine.runScript(script, keys: keys, arguments: rest, version: version) {
             words, version in
-            callFromScript(words, version, scriptRun)
+            runCommandFromScript(words, version, scriptRun)
         }
         engine.setWaitingClients(nil)
         keyspace.mayWait = mayWait
@@ -129,11 +129,11 @@ extension StateServer {
         statistics.calls[command.number].failed += 1
         // Don't count an error again if the script merely passed it on from a command.
         let isCounted = administration.scriptError.map { reply.dropFirst().starts(with: $0.bytes) } ?? false
-        if !isCounted { noteError(ByteString(Array(reply.dropFirst()))) }
+        if !isCounted { countError(ByteString(Array(reply.dropFirst()))) }
     }
 
     /// Returns the restrictions for a script with this header, or throws if it may not start now.
-    private func checkScriptAllowed(_ header: ScriptHeader, _ isReadOnly: Bool) throws(RedisError)
+    private func checkScriptAllowed(_ header: ScriptShebang, _ isReadOnly: Bool) throws(RedisError)
         -> ScriptRestrictions
     {
         let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
@@ -156,7 +156,7 @@ extension StateServer {
     }
 
     /// Runs a command for a script, and returns the command's reply instead of sending it to the client.
-    private mutating func callFromScript(
+    private mutating func runCommandFromScript(
         _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRestrictions
     ) -> [UInt8] {
         guard !words.isEmpty else {
@@ -176,7 +176,8 @@ extension StateServer {
             }
             let command: RedisCommand
             do { command = try lookUpCurrentCommand() } catch {
-                throw table.command(words[0]).map { !$0.acceptsArgumentCount(words.count) } == true
+                throw table.topLevelCommand(named: words[0]).map { !$0.acceptsArgumentCount(words.count) }
+                    == true
                     ? RedisError("Wrong number of args calling Redis command from script") : error
             }
             if command.flags.contains(.noscript) {
@@ -188,13 +189,13 @@ extension StateServer {
                         + "\(configuration.consistency.rawValue)`")
             }
             if isGuarded { try checkUserPermissions(command) }
-            try checkScriptAllowed(command, scriptRun)
+            try checkCommandAllowedInScript(command, scriptRun)
             tick = configuration.system.clock()
-            call(command)
+            executeCommand(command)
             if keyspace.reply.isTooLong { replaceOversizedReply(from: 0) }
         } catch {
-            noteRejection(error.text)
-            keyspace.reply.error(error.text)
+            countRejectedCall(error.text)
+            keyspace.reply.writeError(error.text)
         }
         swap(&kept, &keyspace.reply)
         return kept.bytes
@@ -202,7 +203,7 @@ extension StateServer {
 
     /// Implements `redis.acl_check_cmd`: returns a RESP reply that says whether the script's user may make this call.
     private func checkACLForScript(_ words: ContiguousArray<ByteString>) -> [UInt8] {
-        guard let command = table.command(calledBy: words) else {
+        guard let command = table.command(forArguments: words) else {
             return Array("-ERR Invalid command passed to redis.acl_check_cmd()\r\n".utf8)
         }
         guard command.acceptsArgumentCount(words.count) else {
@@ -211,7 +212,7 @@ extension StateServer {
         return Array((denial(of: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
     }
 
-    private func checkScriptAllowed(_ command: RedisCommand, _ scriptRun: ScriptRestrictions)
+    private func checkCommandAllowedInScript(_ command: RedisCommand, _ scriptRun: ScriptRestrictions)
         throws(RedisError)
     {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {
@@ -225,17 +226,17 @@ extension StateServer {
 
     mutating func loadScript() throws(RedisError) {
         let script = keyspace.arguments[2]
-        _ = try ScriptHeader(script)
+        _ = try ScriptShebang(script)
         if let problem = try requireScriptEngine().validationError(of: script) { throw RedisError(problem) }
-        let digest = ScriptCache.digest(script)
+        let digest = ScriptCache.sha1Hex(script)
         try cacheScript(script, digest)
-        keyspace.reply.bulk(digest)
+        keyspace.reply.writeBulk(digest)
     }
 
     mutating func replyWhetherScriptsExist() {
-        keyspace.reply.array(keyspace.arguments.count - 2)
+        keyspace.reply.writeArrayHeader(keyspace.arguments.count - 2)
         for index in 2..<keyspace.arguments.count {
-            keyspace.reply.integer(scripts[keyspace.arguments[index]] == nil ? 0 : 1)
+            keyspace.reply.writeInteger(scripts[keyspace.arguments[index]] == nil ? 0 : 1)
         }
     }
 
@@ -247,7 +248,7 @@ extension StateServer {
                     && (arguments[2].equalsKeyword("sync") || arguments[2].equalsKeyword("async"))
         else { throw RedisError("SCRIPT FLUSH only support SYNC|ASYNC option") }
         scripts.removeAll()
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     /// Implements SCRIPT KILL, which always fails, because a script finishes before the next command is read.

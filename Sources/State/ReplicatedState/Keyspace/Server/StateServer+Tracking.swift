@@ -1,9 +1,9 @@
-// CLIENT TRACKING and related commands for client-side caching; see `TrackingTable`.
+// CLIENT TRACKING and related commands for client-side caching; see `ClientTrackingTable`.
 
 import Primitives
 
 /// A pending notice to a client that keys have changed.
-struct Invalidation {
+struct KeyInvalidationNotice {
     let client: ClientID
     /// The changed keys, or nil to invalidate all keys.
     var keys: [ByteString]?
@@ -12,22 +12,22 @@ struct Invalidation {
 extension StateServer {
     // MARK: Commands
 
-    mutating func setTracking() throws(RedisError) {
-        let options = try trackingOptions()
+    mutating func executeClientTracking() throws(RedisError) {
+        let options = try parseTrackingOptions()
         if keyspace.arguments[2].equalsKeyword("on") {
-            try checkTracking(options)
+            try validateTrackingOptions(options)
             startTracking(options)
         } else if keyspace.arguments[2].equalsKeyword("off") {
             stopTracking(current)
         } else {
             throw .syntax
         }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    private func trackingOptions() throws(RedisError) -> (TrackingOptions, hasBoth: Bool) {
+    private func parseTrackingOptions() throws(RedisError) -> (ClientTrackingOptions, hasBoth: Bool) {
         let arguments = keyspace.arguments
-        var options = TrackingOptions()
+        var options = ClientTrackingOptions()
         var optsIn = false
         var optsOut = false
         var position = 3
@@ -64,7 +64,8 @@ extension StateServer {
     }
 
     /// Rejects tracking options that conflict with each other, or with the client's current options.
-    private func checkTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) throws(RedisError) {
+    private func validateTrackingOptions(_ wanted: (ClientTrackingOptions, hasBoth: Bool)) throws(RedisError)
+    {
         let options = wanted.0
         let old = current.tracking
         let again =
@@ -82,37 +83,41 @@ extension StateServer {
         if let old, old.choice != .everything, options.choice != .everything, old.choice != options.choice {
             throw RedisError("You can't switch OPTIN/OPTOUT mode " + again)
         }
-        if options.isBroadcast { try checkPrefixes(options.prefixes, old?.prefixes ?? []) }
+        if options.isBroadcast {
+            try validateTrackingPrefixes(options.prefixes, existing: old?.prefixes ?? [])
+        }
     }
 
-    private func checkPrefixes(_ added: [ByteString], _ old: [ByteString]) throws(RedisError) {
+    private func validateTrackingPrefixes(_ added: [ByteString], existing old: [ByteString])
+        throws(RedisError)
+    {
         guard added.count + old.count <= Limits.trackedPrefixesMaximum else {
             throw RedisError("a client can track at most \(Limits.trackedPrefixesMaximum) prefixes")
         }
-        func overlap(_ a: ByteString, _ b: ByteString) -> Bool {
+        func prefixesOverlap(_ a: ByteString, _ b: ByteString) -> Bool {
             zip(a.bytes, b.bytes).allSatisfy { $0 == $1 }
         }
-        func refusal(_ a: ByteString, _ b: ByteString, _ kind: String) -> RedisError {
+        func prefixOverlapError(_ a: ByteString, _ b: ByteString, _ kind: String) -> RedisError {
             let text =
                 Array("Prefix '".utf8) + a.bytes + Array("' overlaps with \(kind) prefix '".utf8) + b.bytes
             return RedisError(
                 "", ByteString(text), "'. Prefixes for a single client must not overlap.")
         }
         for (index, prefix) in added.enumerated() {
-            if let other = old.first(where: { overlap($0, prefix) }) {
-                throw refusal(prefix, other, "an existing")
+            if let other = old.first(where: { prefixesOverlap($0, prefix) }) {
+                throw prefixOverlapError(prefix, other, "an existing")
             }
-            if let other = added[(index + 1)...].first(where: { overlap($0, prefix) }) {
-                throw refusal(prefix, other, "another provided")
+            if let other = added[(index + 1)...].first(where: { prefixesOverlap($0, prefix) }) {
+                throw prefixOverlapError(prefix, other, "another provided")
             }
         }
     }
 
-    private mutating func startTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) {
+    private mutating func startTracking(_ wanted: (ClientTrackingOptions, hasBoth: Bool)) {
         var options = wanted.0
         let old = current.tracking?.prefixes ?? []
         if options.isBroadcast, options.prefixes.isEmpty, old.isEmpty { options.prefixes = [.empty] }
-        tracking.add(current.id, prefixes: options.prefixes)
+        tracking.addClient(current.id, prefixes: options.prefixes)
         options.prefixes = old + options.prefixes
         current.tracking = options
         keyspace.isTracked = true
@@ -121,16 +126,16 @@ extension StateServer {
     mutating func stopTracking(_ client: StateClient) {
         guard let options = client.tracking else { return }
         client.tracking = nil
-        tracking.remove(client.id, prefixes: options.prefixes)
+        tracking.removeClient(client.id, prefixes: options.prefixes)
         guard tracking.clients.isEmpty else { return }
         keyspace.isTracked = false
         keyspace.isEmptied = false
         keyspace.touched = []
     }
 
-    mutating func trackingRedirection() { keyspace.reply.integer(current.redirectClientID) }
+    mutating func executeClientGetRedir() { keyspace.reply.writeInteger(current.redirectClientID) }
 
-    mutating func trackingInfo() {
+    mutating func executeClientTrackingInfo() {
         var flags: [String] = []
         if let options = current.tracking {
             flags.append("on")
@@ -145,19 +150,19 @@ extension StateServer {
         } else {
             flags.append("off")
         }
-        keyspace.reply.map(3)
-        keyspace.reply.bulk("flags")
-        keyspace.reply.set(flags.count)
-        for flag in flags { keyspace.reply.bulk(flag) }
-        keyspace.reply.bulk("redirect")
-        keyspace.reply.integer(current.redirectClientID)
-        keyspace.reply.bulk("prefixes")
+        keyspace.reply.writeMapHeader(3)
+        keyspace.reply.writeBulk("flags")
+        keyspace.reply.writeSetHeader(flags.count)
+        for flag in flags { keyspace.reply.writeBulk(flag) }
+        keyspace.reply.writeBulk("redirect")
+        keyspace.reply.writeInteger(current.redirectClientID)
+        keyspace.reply.writeBulk("prefixes")
         let prefixes = current.tracking?.prefixes ?? []
-        keyspace.reply.array(prefixes.count)
-        for prefix in prefixes { keyspace.reply.bulk(prefix) }
+        keyspace.reply.writeArrayHeader(prefixes.count)
+        for prefix in prefixes { keyspace.reply.writeBulk(prefix) }
     }
 
-    mutating func setCaching() throws(RedisError) {
+    mutating func executeClientCaching() throws(RedisError) {
         guard let options = current.tracking else {
             throw RedisError(
                 "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
@@ -174,49 +179,49 @@ extension StateServer {
         }
         current.tracking?.caching = isWanted
         current.tracking?.isCachingNew = true
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     // MARK: Tracking reads and sending invalidations
 
     /// Updates client tracking after a command, also within transactions and scripts. Queues invalidations for the keys that the
     /// command changed, and records the keys that it read.
-    mutating func updateTracking(_ command: RedisCommand) {
+    mutating func updateClientTracking(after command: RedisCommand) {
         invalidateChangedKeys(by: current)
         guard let options = current.tracking, options.tracksReads, command.flags.contains(.readonly),
             command.group != .scripting
         else { return }
         // As in Redis 7.0, any read in a script counts as reading all keys that the script declared.
-        for key in keys(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
-            tracking.track(current.id, reads: key)
+        for key in keyArguments(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
+            tracking.recordRead(by: current.id, of: key)
         }
         evictExcessTrackedKeys()
     }
 
     /// Queues an invalidation for each key that a call forwarded to the Raft leader may have read. Such reads can't be tracked,
     /// because the leader doesn't know that the client caches keys.
-    mutating func invalidateLeadersReads(_ words: ContiguousArray<ByteString>, of client: StateClient) {
+    mutating func invalidateKeysReadAtLeader(_ words: ContiguousArray<ByteString>, of client: StateClient) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
         let queued = words[0].equalsKeyword("exec") ? client.transaction?.calls.map(\.arguments) : nil
         for words in queued ?? [words] {
-            guard let command = table.command(calledBy: words),
+            guard let command = table.command(forArguments: words),
                 command.flags.contains(.readonly) || command.group == .scripting
             else { continue }
             keyspace.arguments = words
-            for key in keys(of: command) { queueInvalidation(client.id, of: key) }
+            for key in keyArguments(of: command) { queueInvalidation(client.id, of: key) }
         }
     }
 
     /// Evicts tracked keys beyond `tracking-table-max-keys`, and invalidates them as if they had changed.
     mutating func evictExcessTrackedKeys() {
         let most = integerSetting("tracking-table-max-keys")
-        while let key = tracking.keyToEvict(keys: most) {
+        while let key = tracking.nextKeyToEvict(maximumKeyCount: most) {
             for id in tracking.takeReaders(of: key) { queueInvalidation(id, of: key) }
         }
     }
 
-    private func keys(of command: RedisCommand) -> [ByteString] {
+    private func keyArguments(of command: RedisCommand) -> [ByteString] {
         let arguments = keyspace.arguments
         let (first, last, step) = command.keys
         if first > 0, first == last { return first < arguments.count ? [arguments[first]] : [] }
@@ -226,7 +231,7 @@ extension StateServer {
                 arguments[$0]
             }
         }
-        return KeySpec.parseAll(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map {
+        return KeySpec.parseAll(command.specs).flatMap { $0.keyPositions(in: arguments) ?? [] }.map {
             arguments[$0]
         }
     }
@@ -239,7 +244,7 @@ extension StateServer {
             keyspace.isEmptied = false
             keyspace.touched = []
             tracking.removeAllReaders()
-            invalidations += tracking.clients.map { Invalidation(client: $0) }
+            invalidations += tracking.clients.map { KeyInvalidationNotice(client: $0) }
         }
         guard !keyspace.touched.isEmpty else { return }
         var touched: [ChangedKey] = []
@@ -251,7 +256,7 @@ extension StateServer {
                     queueInvalidation(id, of: change.key)
                 }
             }
-            for id in tracking.listeners(to: change.key) {
+            for id in tracking.broadcastClients(matching: change.key) {
                 if author?.id != id || author?.tracking?.skipsOwn == false {
                     queueInvalidation(id, of: change.key)
                 }
@@ -270,12 +275,12 @@ extension StateServer {
             }
             broadcasts[id, default: [:]][prefix] = invalidations.count
         }
-        invalidations.append(Invalidation(client: id, keys: [key]))
+        invalidations.append(KeyInvalidationNotice(client: id, keys: [key]))
     }
 
     /// Finishes client tracking for a request: sends the invalidations that had to wait for its reply, and resets a CLIENT
     /// CACHING choice that has been used.
-    mutating func finishTracking(_ client: StateClient) {
+    mutating func finishTrackingAfterRequest(_ client: StateClient) {
         sendInvalidations()
         // Reset CLIENT CACHING only after the next request has run. Under strong consistency, that request may still be postponed.
         guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
@@ -289,23 +294,23 @@ extension StateServer {
     mutating func sendInvalidations() {
         invalidateChangedKeys(by: nil)
         guard !invalidations.isEmpty else { return }
-        var told: [Invalidation] = []
+        var told: [KeyInvalidationNotice] = []
         swap(&told, &invalidations)
         broadcasts.removeAll()
         for invalidation in told { send(invalidation) }
     }
 
-    private mutating func send(_ invalidation: Invalidation) {
+    private mutating func send(_ invalidation: KeyInvalidationNotice) {
         guard let client = clients[invalidation.client], let options = client.tracking else { return }
         var target = client
         if let id = options.redirection {
             guard let other = clients[id], !other.isClosing else {
                 client.tracking?.isBroken = true
                 guard client.version == 3 else { return }
-                return push(to: client) { reply in
-                    reply.push(2)
-                    reply.bulk("tracking-redir-broken")
-                    reply.integer(Int(id.number))
+                return sendPushMessage(to: client) { reply in
+                    reply.writePushHeader(2)
+                    reply.writeBulk("tracking-redir-broken")
+                    reply.writeInteger(Int(id.number))
                 }
             }
             target = other
@@ -313,13 +318,13 @@ extension StateServer {
         let isRESP3 = target.version == 3
         // RESP2 has no invalidation message, so it must be redirected to a subscribed connection.
         guard isRESP3 || options.redirection != nil && target.subscriptions > 0 else { return }
-        push(to: target) { reply in
-            reply.push(isRESP3 ? 2 : 3)
-            reply.bulk(isRESP3 ? "invalidate" : "message")
-            if !isRESP3 { reply.bulk("__redis__:invalidate") }
-            guard let keys = invalidation.keys else { return reply.null() }
-            reply.array(keys.count)
-            for key in keys { reply.bulk(key) }
+        sendPushMessage(to: target) { reply in
+            reply.writePushHeader(isRESP3 ? 2 : 3)
+            reply.writeBulk(isRESP3 ? "invalidate" : "message")
+            if !isRESP3 { reply.writeBulk("__redis__:invalidate") }
+            guard let keys = invalidation.keys else { return reply.writeNull() }
+            reply.writeArrayHeader(keys.count)
+            for key in keys { reply.writeBulk(key) }
         }
     }
 }

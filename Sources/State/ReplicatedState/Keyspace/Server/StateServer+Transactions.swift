@@ -3,21 +3,21 @@
 import Primitives
 
 extension StateServer {
-    mutating func multi() throws(RedisError) {
+    mutating func executeMULTI() throws(RedisError) {
         guard current.transaction == nil else { throw RedisError("MULTI calls can not be nested") }
         current.transaction = StateClient.Transaction()
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    mutating func discard() throws(RedisError) {
+    mutating func executeDISCARD() throws(RedisError) {
         guard current.transaction != nil else { throw RedisError("DISCARD without MULTI") }
         endTransaction(current)
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
     mutating func endTransaction(_ client: StateClient) {
         client.transaction = nil
-        unwatch(client)
+        unwatchAllKeys(of: client)
     }
 
     /// Queues a command inside MULTI until EXEC.
@@ -27,16 +27,16 @@ extension StateServer {
         guard total <= Limits.stateTransactionBytesMaximum else {
             current.transaction?.hasFailed = true
             current.transaction?.calls = []
-            return keyspace.reply.error("ERR the transaction exceeds this server's size limit")
+            return keyspace.reply.writeError("ERR the transaction exceeds this server's size limit")
         }
         current.transaction?.bytes = total
         if current.transaction?.hasFailed == false {
             current.transaction?.calls.append((command, keyspace.arguments))
         }
-        keyspace.reply.raw("+QUEUED\r\n")
+        keyspace.reply.writeRaw("+QUEUED\r\n")
     }
 
-    mutating func exec() throws(RedisError) {
+    mutating func executeEXEC() throws(RedisError) {
         let client = current
         guard let transaction = client.transaction else { throw RedisError("EXEC without MULTI") }
         if hasExpiredWatch(client) { client.isDisturbed = true }
@@ -46,25 +46,25 @@ extension StateServer {
             throw RedisError(
                 coded: "EXECABORT Transaction discarded because of previous errors.")
         }
-        if isDisturbed { return keyspace.reply.nullArray() }
-        keyspace.reply.array(transaction.calls.count)
+        if isDisturbed { return keyspace.reply.writeNullArray() }
+        keyspace.reply.writeArrayHeader(transaction.calls.count)
         keyspace.mayWait = false
         let own = keyspace.arguments
         for (command, arguments) in transaction.calls {
             keyspace.arguments = arguments
             do throws(RedisError) {
                 if isGuarded { try checkUserPermissions(command, isInExec: true) }
-                call(command)
+                executeCommand(command)
             } catch {
-                noteRejection(error.text)
-                keyspace.reply.error(error.text)
+                countRejectedCall(error.text)
+                keyspace.reply.writeError(error.text)
             }
         }
         keyspace.mayWait = true
         keyspace.arguments = own
     }
 
-    mutating func watch() throws(RedisError) {
+    mutating func executeWATCH() throws(RedisError) {
         guard current.transaction == nil else { throw RedisError("WATCH inside MULTI is not allowed") }
         let database = keyspace.selected
         for index in 1..<keyspace.arguments.count where !current.isDisturbed {
@@ -75,18 +75,18 @@ extension StateServer {
             }
             current.watched.append((database, key))
             var watches = keyspace.databases[database].watched[key] ?? []
-            watches.append(Keyspace.Watch(client: current.id, wasExpired: keyspace.hasExpired(key)))
+            watches.append(Keyspace.KeyWatcher(client: current.id, wasExpired: keyspace.hasExpired(key)))
             keyspace.databases[database].watched.set(key, watches)
         }
-        keyspace.reply.ok()
+        keyspace.reply.writeOK()
     }
 
-    mutating func unwatch() {
-        unwatch(current)
-        keyspace.reply.ok()
+    mutating func executeUNWATCH() {
+        unwatchAllKeys(of: current)
+        keyspace.reply.writeOK()
     }
 
-    mutating func unwatch(_ client: StateClient) {
+    mutating func unwatchAllKeys(of client: StateClient) {
         client.isDisturbed = false
         for (database, key) in client.watched {
             guard var watches = keyspace.databases[database].watched[key] else { continue }

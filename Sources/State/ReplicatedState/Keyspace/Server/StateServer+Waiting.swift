@@ -13,7 +13,7 @@ extension StateServer {
             return
         }
         let database = keyspace.selected
-        client.blocked = StateClient.Blocked(wait: wait, database: database, since: now.monotonic)
+        client.blocked = StateClient.BlockedState(wait: wait, database: database, since: now.monotonic)
         for key in wait.keys {
             var line = keyspace.databases[database].waiting[key] ?? []
             if !line.contains(client.id) { line.append(client.id) }
@@ -55,7 +55,7 @@ extension StateServer {
     mutating func timeOutBlockedClient(_ client: StateClient) {
         guard client.blocked != nil else { return }
         setCurrentClient(client)
-        keyspace.reply.nullArray()
+        keyspace.reply.writeNullArray()
         unblock(client)
     }
 
@@ -89,7 +89,7 @@ extension StateServer {
                     let isServed = keyspace.serveBlockedCommand(blocked.wait.purpose, from: key)
                     if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
                     if isServed, keyspace.reply.bytes[start...].first == UInt8(ascii: "-") {
-                        noteError(ByteString(Array(keyspace.reply.bytes[(start + 1)...])))
+                        countError(ByteString(Array(keyspace.reply.bytes[(start + 1)...])))
                         if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }
                     }
                     keyspace.selected = client.database

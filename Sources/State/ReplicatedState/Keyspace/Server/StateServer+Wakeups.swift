@@ -16,7 +16,7 @@ struct BlockedClientWakeups {
         let group: ByteString?
     }
 
-    struct HeldAnswer {
+    struct HeldLeaderAnswer {
         let client: ClientID
         let answer: ForwardedCallsReply
         var waiters: [ClientID]
@@ -27,7 +27,7 @@ struct BlockedClientWakeups {
     /// The woken clients whose requests are being sent to the leader again, with the keys that they waited for. Results must not
     /// depend on this dictionary's order.
     var woken: [ClientID: WokenClient] = [:]
-    var held: [HeldAnswer] = []
+    var held: [HeldLeaderAnswer] = []
 }
 
 extension StateServer {
@@ -38,7 +38,9 @@ extension StateServer {
         let value = keyspace.databases[database].items[key]?.value
         guard let group else { return value?.kind == kind ? value?.servableElementCount ?? 0 : 0 }
         // If the stream or group was deleted, wake all blocked clients so that they get the error.
-        guard case .stream(let stream)? = value, let found = stream.group(group) else { return .max }
+        guard case .stream(let stream)? = value, let found = stream.consumerGroup(named: group) else {
+            return .max
+        }
         return stream.undeliveredIndices(for: found, atMost: most).count
     }
 
@@ -56,16 +58,16 @@ extension StateServer {
     package mutating func handleLeaderAnswer(_ id: ClientID, _ answer: ForwardedCallsReply, now: Now) {
         setTime(now)
         if wakeups.woken.isEmpty {
-            deliver(answer, to: id)
+            deliverLeaderReply(answer, to: id)
         } else if let woken = wakeups.woken[id] {
             answerWokenClient(id, woken, answer)
         } else {
-            let waiters = wokenClients(for: inFlightArguments(of: id))
+            let waiters = wokenClients(waitingOnAnyOf: inFlightArguments(of: id))
             guard waiters.isEmpty else {
                 return wakeups.held.append(
-                    BlockedClientWakeups.HeldAnswer(client: id, answer: answer, waiters: waiters))
+                    BlockedClientWakeups.HeldLeaderAnswer(client: id, answer: answer, waiters: waiters))
             }
-            deliver(answer, to: id)
+            deliverLeaderReply(answer, to: id)
         }
         processWokenClients()
     }
@@ -87,22 +89,24 @@ extension StateServer {
             answer.waiting == nil && words.count > 2
             && (words[0].equalsKeyword("blmove") || words[0].equalsKeyword("brpoplpush"))
         wakeups.woken[id] = nil
-        deliver(answer, to: id)
-        completeWakeup(woken, of: id, to: moves ? wokenClients(for: [words[2]]) : [])
+        deliverLeaderReply(answer, to: id)
+        completeWakeup(woken, of: id, nextWaiters: moves ? wokenClients(waitingOnAnyOf: [words[2]]) : [])
     }
 
     /// Cancels a client's wakeup, because it has disconnected or its request didn't go to the leader.
     mutating func cancelWakeup(of id: ClientID) {
-        if let woken = wakeups.woken.removeValue(forKey: id) { completeWakeup(woken, of: id, to: []) }
+        if let woken = wakeups.woken.removeValue(forKey: id) {
+            completeWakeup(woken, of: id, nextWaiters: [])
+        }
     }
 
     /// Offers the elements that a woken client didn't consume to the next blocked clients, and releases the answers held for it.
     private mutating func completeWakeup(
-        _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, to next: [ClientID]
+        _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, nextWaiters next: [ClientID]
     ) {
         for key in woken.keys { keyspace.ready.append((woken.database, key)) }
         serveBlockedClients()
-        var free: [BlockedClientWakeups.HeldAnswer] = []
+        var free: [BlockedClientWakeups.HeldLeaderAnswer] = []
         wakeups.held = wakeups.held.compactMap { held in
             guard held.waiters.contains(id) else { return held }
             var held = held
@@ -113,7 +117,7 @@ extension StateServer {
             if held.waiters.isEmpty { free.append(held) }
             return held.waiters.isEmpty ? nil : held
         }
-        for held in free { deliver(held.answer, to: held.client) }
+        for held in free { deliverLeaderReply(held.answer, to: held.client) }
     }
 
     /// Returns all arguments of the client's in-flight requests.
@@ -123,13 +127,13 @@ extension StateServer {
             + (client.transaction?.calls.flatMap(\.arguments) ?? [])
     }
 
-    private func wokenClients(for words: [ByteString]) -> [ClientID] {
+    private func wokenClients(waitingOnAnyOf words: [ByteString]) -> [ClientID] {
         let named = Set(words)
         return wakeups.woken.filter { $0.value.keys.contains(where: named.contains) }.map(\.key).sorted()
     }
 
     /// Returns whether a write may wake a local blocked client. If so, later reads in the pipeline wait for the write's answer.
-    func mayWake(_ call: PostponedCall, in database: Int) -> Bool {
+    func mayWakeBlockedClient(_ call: PostponedCall, inDatabase database: Int) -> Bool {
         guard call.way == .leader, !keyspace.databases[database].waiting.isEmpty else { return false }
         return call.words.dropFirst().contains { keyspace.databases[database].waiting.index(of: $0) != nil }
     }

@@ -47,8 +47,8 @@ package struct StateServer {
     var patterns: HashTable<[ClientID]>
 
     /// The clients that are notified of changed keys, and the pending notices.
-    var tracking: TrackingTable
-    var invalidations: [Invalidation] = []
+    var tracking: ClientTrackingTable
+    var invalidations: [KeyInvalidationNotice] = []
     /// For each client in broadcasting mode and each prefix, the index of its pending entry in `invalidations`.
     var broadcasts: [ClientID: [ByteString: Int]] = [:]
 
@@ -100,7 +100,7 @@ package struct StateServer {
     /// Messages waiting to be written to the sidecar's log.
     var notices: [String] = []
     var nextNotice = MonotonicTime(nanoseconds: 0)
-    var hooks = StateHooks()
+    var hooks = StateServerHooks()
     /// The error, with its code, that every write gets while changes can't be stored.
     package var writeRefusal: String?
 
@@ -124,7 +124,7 @@ package struct StateServer {
         isShared = configuration.consistency == .strong
         channels = HashTable(hash: keyspace.hash)
         patterns = HashTable(hash: keyspace.hash)
-        tracking = TrackingTable(
+        tracking = ClientTrackingTable(
             hash: keyspace.hash,
             bytesMaximum: memoryGranted > 0
                 ? memoryGranted / Limits.trackedKeysPart : Limits.trackedBytesMaximum)
@@ -134,13 +134,13 @@ package struct StateServer {
             expiresActively = false
         }
         setTime(now)
-        updateCommandGuards()
+        updateCommandCheckFlags()
     }
 
     // MARK: Connections
 
     /// Registers a new connection. Returns nil if the connection limit is reached; the connection's socket must then be closed.
-    package mutating func open(address: String, localAddress: String, now: Now) -> ClientID? {
+    package mutating func openConnection(address: String, localAddress: String, now: Now) -> ClientID? {
         setTime(now)
         guard clients.count < configuration.clientsMaximum else {
             statistics.refusedConnections += 1
@@ -179,7 +179,7 @@ package struct StateServer {
     }
 
     /// Handles a connection that has closed.
-    package mutating func close(_ id: ClientID, now: Now) {
+    package mutating func handleConnectionClosed(_ id: ClientID, now: Now) {
         setTime(now)
         if let client = clients[id] { handleDisconnect(client) }
         processWokenClients()
@@ -187,7 +187,7 @@ package struct StateServer {
 
     // MARK: Timers
 
-    /// The time at which `advance` must be called next, or nil if nothing is pending.
+    /// The time at which `runDueWork` must be called next, or nil if nothing is pending.
     package var nextDeadline: MonotonicTime? {
         mutating get {
             if !woken.isEmpty || !askers.isEmpty || !waiting.isEmpty && !isHeld { return now.monotonic }
@@ -204,10 +204,10 @@ package struct StateServer {
     }
 
     /// Runs due timers and unfinished work.
-    package mutating func advance(to now: Now) {
+    package mutating func runDueWork(at now: Now) {
         setTime(now)
-        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalog() }
-        if let alarm, alarm <= now.monotonic { handleAlarm() }
+        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalogEntries() }
+        if let alarm, alarm <= now.monotonic { handlePauseAndIdleTimer() }
         while let id = timeouts.popDue(at: now.monotonic) {
             if let client = clients[id] { timeOutBlockedClient(client) }
         }
@@ -219,7 +219,7 @@ package struct StateServer {
         if expiresActively { _ = keyspace.removeExpiredKeys(atMost: Limits.stateExpiriesAtOnce) }
         if !keyspace.ready.isEmpty { serveBlockedClients() }
         for id in wakeups.woken.keys.sorted() where clients[id] == nil { cancelWakeup(of: id) }
-        publishEvents()
+        publishKeyspaceEvents()
         for number in keyspace.databases.indices { keyspace.databases[number].items.rehashStep(100) }
         processWokenClients()
     }
@@ -265,7 +265,7 @@ package struct StateServer {
     package var hasOutput: Bool { !listed.isEmpty }
 
     /// Sets whether the connection's socket can't accept more output. While it is paused, its requests aren't run.
-    package mutating func setPaused(_ id: ClientID, _ isPaused: Bool) {
+    package mutating func setOutputPaused(_ id: ClientID, _ isPaused: Bool) {
         guard let client = clients[id], client.isPaused != isPaused else { return }
         client.isPaused = isPaused
         if !isPaused { woken.append(id) }
@@ -279,14 +279,14 @@ package struct StateServer {
     }
 
     /// Returns the commands used since the last call that are atomic on this replica only. Each command is reported once.
-    package mutating func takeWarnings() -> [String] {
+    package mutating func takeConditionalWriteWarnings() -> [String] {
         guard !warnings.isEmpty else { return [] }
         defer { warnings = [] }
         return warnings
     }
 
     /// Removes and returns the log messages produced since the last call.
-    package mutating func takeNotices() -> [String] {
+    package mutating func takeLogMessages() -> [String] {
         guard !notices.isEmpty else { return [] }
         defer { notices = [] }
         return notices
@@ -302,16 +302,16 @@ package struct StateServer {
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
-        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalog() }
+        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalogEntries() }
         markWatchersDirty()
         serveBlockedClients()
-        publishEvents()
+        publishKeyspaceEvents()
         processWokenClients()
     }
 }
 
 /// Callbacks through which the sidecar adds data to INFO and implements the commands that need it.
-package struct StateHooks {
+package struct StateServerHooks {
     /// Additional sections of INFO, each with its lower-case name, heading and fields.
     package var sections: [(name: String, heading: String, fields: () -> [(String, String)])] = []
     /// Returns the number of replicas that have acknowledged all writes, which is the reply to WAIT.
@@ -334,7 +334,7 @@ package struct StateHooks {
 }
 
 extension StateServer {
-    package mutating func setHooks(_ hooks: StateHooks) { self.hooks = hooks }
+    package mutating func setHooks(_ hooks: StateServerHooks) { self.hooks = hooks }
 }
 
 struct ServerStatistics: Sendable {

@@ -16,7 +16,7 @@ final class RedisCommand: Sendable {
     let categories: String
     let tips: String
     let summary: String
-    let conditional: Condition
+    let conditional: ConditionalWriteKind
     let modes: ConsistencyModes
     let run: Implementation
     let subcommands: [RedisCommand]
@@ -26,7 +26,7 @@ final class RedisCommand: Sendable {
     init(
         _ name: String, _ arity: Int, _ group: Group, _ since: String, _ flags: Flags,
         keys: (Int, Int, Int) = (0, 0, 0), specs: String = "", acl: String = "", tips: String = "",
-        conditional: Condition = .never, modes: ConsistencyModes = .all, _ summary: String,
+        conditional: ConditionalWriteKind = .never, modes: ConsistencyModes = .all, _ summary: String,
         _ run: Implementation,
         _ subcommands: [RedisCommand] = []
     ) {
@@ -66,7 +66,7 @@ final class RedisCommand: Sendable {
 
     /// Describes when a command's effect depends on a condition that two replicas may both find true, as with SET NX. Under
     /// `eventual` consistency, such a command is atomic on its own replica only.
-    enum Condition: Sendable {
+    enum ConditionalWriteKind: Sendable {
         case never, always
         /// The command is conditional if one of these keywords is among its options.
         case withWords([StaticString])
@@ -153,7 +153,7 @@ struct KeySpec {
 
     /// Returns the indices of the keys in a call, or nil if the arguments don't fit this specification. The result is empty if
     /// the keys' start is unknown, or its keyword is absent.
-    func positions(in arguments: ContiguousArray<ByteString>) -> [Int]? {
+    func keyPositions(in arguments: ContiguousArray<ByteString>) -> [Int]? {
         guard let begin = searchStartIndex(arguments) else { return [] }
         let isCounted = find.first == "#"
         let numbers = (isCounted ? find.dropFirst() : find).split(separator: ":").compactMap { Int($0) }

@@ -5,7 +5,7 @@ extension CommandTable {
         RedisCommand(
             "auth", -2, .connection, "1.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
             acl: "fast connection", "Authenticate to the server",
-            .server { s throws(RedisError) in try s.authenticate() }),
+            .server { s throws(RedisError) in try s.executeAUTH() }),
         RedisCommand(
             "client", -2, .connection, "2.4.0", [], acl: "slow",
             "A container for client connection commands", .container,
@@ -14,28 +14,28 @@ extension CommandTable {
                     "client|caching", 3, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
                     "Instruct the server about tracking or not keys in the next request",
-                    .server { s throws(RedisError) in try s.setCaching() }),
+                    .server { s throws(RedisError) in try s.executeClientCaching() }),
                 RedisCommand(
                     "client|getname", 2, .connection, "2.6.9", [.noscript, .loading, .stale],
                     acl: "slow connection", "Get the current connection name",
-                    .server { s throws(RedisError) in s.clientName() }),
+                    .server { s throws(RedisError) in s.replyWithClientName() }),
                 RedisCommand(
                     "client|getredir", 2, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Get tracking notifications redirection client ID if any",
-                    .server { s throws(RedisError) in s.trackingRedirection() }),
+                    .server { s throws(RedisError) in s.executeClientGetRedir() }),
                 RedisCommand(
                     "client|help", 2, .connection, "5.0.0", [.loading, .stale], acl: "slow connection",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(RedisError) in s.help("client") }),
+                    .server { s throws(RedisError) in s.replyWithHelp(forCommand: "client") }),
                 RedisCommand(
                     "client|id", 2, .connection, "5.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Returns the client ID for the current connection",
-                    .server { s throws(RedisError) in s.clientID() }),
+                    .server { s throws(RedisError) in s.replyWithClientID() }),
                 RedisCommand(
                     "client|info", 2, .connection, "6.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection", tips: "nondeterministic_output",
                     "Returns information about the current client connection.",
-                    .server { s throws(RedisError) in s.clientInfo() }),
+                    .server { s throws(RedisError) in s.replyWithClientInfo() }),
                 RedisCommand(
                     "client|kill", -3, .connection, "2.4.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection", "Kill the connection of a client",
@@ -49,7 +49,7 @@ extension CommandTable {
                     "client|no-evict", 3, .connection, "7.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
                     "Set client eviction mode for the current connection",
-                    .server { s throws(RedisError) in try s.setClientEviction() }),
+                    .server { s throws(RedisError) in try s.executeClientNoEvict() }),
                 RedisCommand(
                     "client|pause", -3, .connection, "2.9.50", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
@@ -71,12 +71,12 @@ extension CommandTable {
                 RedisCommand(
                     "client|tracking", -3, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Enable or disable server assisted client side caching support",
-                    .server { s throws(RedisError) in try s.setTracking() }),
+                    .server { s throws(RedisError) in try s.executeClientTracking() }),
                 RedisCommand(
                     "client|trackinginfo", 2, .connection, "6.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
                     "Return information about server assisted client side caching for the current connection",
-                    .server { s throws(RedisError) in s.trackingInfo() }),
+                    .server { s throws(RedisError) in s.executeClientTrackingInfo() }),
                 RedisCommand(
                     "client|unblock", -3, .connection, "5.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
@@ -89,18 +89,19 @@ extension CommandTable {
             ]),
         RedisCommand(
             "echo", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",
-            "Echo the given string", .server { s throws(RedisError) in s.echo() }),
+            "Echo the given string", .server { s throws(RedisError) in s.executeECHO() }),
         RedisCommand(
             "hello", -1, .connection, "6.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
             acl: "fast connection", "Handshake with Redis",
-            .server { s throws(RedisError) in try s.hello() }),
+            .server { s throws(RedisError) in try s.executeHELLO() }),
         RedisCommand(
             "ping", -1, .connection, "1.0.0", [.fast], acl: "fast connection",
             tips: "request_policy:all_shards response_policy:all_succeeded", "Ping the server",
-            .server { s throws(RedisError) in try s.ping() }),
+            .server { s throws(RedisError) in try s.executePING() }),
         RedisCommand(
             "quit", -1, .connection, "1.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
-            acl: "fast connection", "Close the connection", .server { s throws(RedisError) in s.quit() }),
+            acl: "fast connection", "Close the connection",
+            .server { s throws(RedisError) in s.executeQUIT() }),
         RedisCommand(
             "reset", 1, .connection, "6.2.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
             acl: "fast connection", "Reset the connection",
@@ -108,6 +109,6 @@ extension CommandTable {
         RedisCommand(
             "select", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",
             "Change the selected database for the current connection",
-            .server { s throws(RedisError) in try s.select() }),
+            .server { s throws(RedisError) in try s.executeSELECT() }),
     ]
 }

@@ -11,7 +11,7 @@ extension CommandTable {
             "crdt.info", 1, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             tips: "nondeterministic_output", modes: .eventual,
             "Get the INFO fields about this replica and its gossip, as a map",
-            .server { s throws(RedisError) in try s.replicaInfo() }),
+            .server { s throws(RedisError) in try s.replyWithReplicaInfo() }),
         RedisCommand(
             "crdt.replicas", 1, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             tips: "nondeterministic_output", modes: .eventual,
@@ -21,6 +21,6 @@ extension CommandTable {
             "mesh.digest", 1, .mesh, "mesh", [.readonly, .admin, .noscript],
             acl: "keyspace read admin slow dangerous",
             "Get a digest of all keys in all databases; equal data gives equal digests",
-            .data { k throws(RedisError) in k.reply.bulk(ByteString(k.digest())) }),
+            .data { k throws(RedisError) in k.reply.writeBulk(ByteString(k.hexDigestOfAllData())) }),
     ]
 }

@@ -9,7 +9,7 @@ extension CommandTable {
         RedisCommand(
             "publish", 3, .pubsub, "2.0.0", [.pubsub, .loading, .stale, .fast, .mayReplicate],
             acl: "pubsub fast",
-            "Post a message to a channel", .server { s throws(RedisError) in s.publish() }),
+            "Post a message to a channel", .server { s throws(RedisError) in s.executePUBLISH() }),
         RedisCommand(
             "pubsub", -2, .pubsub, "2.8.0", [], acl: "slow", "A container for Pub/Sub commands",
             .container,
@@ -20,11 +20,11 @@ extension CommandTable {
                 RedisCommand(
                     "pubsub|help", 2, .pubsub, "6.2.0", [.loading, .stale], acl: "slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(RedisError) in s.help("pubsub") }),
+                    .server { s throws(RedisError) in s.replyWithHelp(forCommand: "pubsub") }),
                 RedisCommand(
                     "pubsub|numpat", 2, .pubsub, "2.8.0", [.pubsub, .loading, .stale], acl: "pubsub slow",
                     "Get the count of unique patterns pattern subscriptions",
-                    .server { s throws(RedisError) in s.countPatterns() }),
+                    .server { s throws(RedisError) in s.countPatternSubscriptions() }),
                 RedisCommand(
                     "pubsub|numsub", -2, .pubsub, "2.8.0", [.pubsub, .loading, .stale], acl: "pubsub slow",
                     "Get the count of subscribers for channels",
@@ -49,7 +49,7 @@ extension CommandTable {
             "spublish", 3, .pubsub, "7.0.0", [.pubsub, .loading, .stale, .fast, .mayReplicate],
             keys: (1, 1, 1),
             acl: "pubsub fast", "Send a message to a shard channel",
-            .server { s throws(RedisError) in s.publish(isShard: true) }),
+            .server { s throws(RedisError) in s.executePUBLISH(isShard: true) }),
         RedisCommand(
             "ssubscribe", -2, .pubsub, "7.0.0", [.pubsub, .noscript, .loading, .stale], keys: (1, -1, 1),
             acl: "pubsub slow", "Listen to shard channels",

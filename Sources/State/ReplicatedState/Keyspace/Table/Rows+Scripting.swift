@@ -7,13 +7,13 @@ extension CommandTable {
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RW access update @2 #0:1:1", acl: "slow scripting", conditional: .always,
             "Execute a Lua script server side",
-            .server { s throws(RedisError) in try s.evaluate(isReadOnly: false) }),
+            .server { s throws(RedisError) in try s.executeEVAL(isReadOnly: false) }),
         RedisCommand(
             "eval_ro", -3, .scripting, "7.0.0",
             [.readonly, .noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RO access @2 #0:1:1", acl: "slow scripting",
             "Execute a read-only Lua script server side",
-            .server { s throws(RedisError) in try s.evaluate(isReadOnly: true) }),
+            .server { s throws(RedisError) in try s.executeEVAL(isReadOnly: true) }),
         RedisCommand(
             "evalsha", -3, .scripting, "2.6.0",
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
@@ -43,7 +43,7 @@ extension CommandTable {
                 RedisCommand(
                     "script|help", 2, .scripting, "5.0.0", [.loading, .stale], acl: "slow scripting",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(RedisError) in s.help("script") }),
+                    .server { s throws(RedisError) in s.replyWithHelp(forCommand: "script") }),
                 RedisCommand(
                     "script|kill", 2, .scripting, "2.6.0", [.noscript, .allowBusy], acl: "slow scripting",
                     tips: "request_policy:all_shards response_policy:one_succeeded",

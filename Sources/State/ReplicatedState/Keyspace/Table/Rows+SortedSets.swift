@@ -7,25 +7,25 @@ extension CommandTable {
             specs: "RW access delete @2 #0:1:1", acl: "write sortedset slow blocking",
             conditional: .always,
             "Remove and return members with scores in a sorted set or block until one is available",
-            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(countAt: 2) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(keyCountAt: 2) }),
         RedisCommand(
             "bzpopmax", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the highest score from one or more sorted sets, or block until one is available",
-            .data { k throws(RedisError) in try k.blockingPopScore(highest: true) }),
+            .data { k throws(RedisError) in try k.popScoredMemberOrBlock(highest: true) }),
         RedisCommand(
             "bzpopmin", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the lowest score from one or more sorted sets, or block until one is available",
-            .data { k throws(RedisError) in try k.blockingPopScore(highest: false) }),
+            .data { k throws(RedisError) in try k.popScoredMemberOrBlock(highest: false) }),
         RedisCommand(
             "zadd", -4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write sortedset fast",
             conditional: .withLeadingWords(["nx", "xx", "gt", "lt"], among: ["ch", "incr"]),
             "Add one or more members to a sorted set, or update its score if it already exists",
-            .data { k throws(RedisError) in try k.addScores() }),
+            .data { k throws(RedisError) in try k.executeZADD() }),
         RedisCommand(
             "zcard", 2, .sortedSet, "1.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read sortedset fast", "Get the number of members in a sorted set",
@@ -34,48 +34,51 @@ extension CommandTable {
             "zcount", 4, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Count the members in a sorted set with scores within the given values",
-            .data { k throws(RedisError) in try k.countRange(.score) }),
+            .data { k throws(RedisError) in try k.countSortedSetRange(.score) }),
         RedisCommand(
             "zdiff", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Subtract multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.difference, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.difference, keyCountAt: 1) }),
         RedisCommand(
             "zdiffstore", -4, .sortedSet, "6.2.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSortedSets(.difference, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.difference, keyCountAt: 2, stores: true)
+            }),
         RedisCommand(
             "zincrby", 4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write sortedset fast",
             "Increment the score of a member in a sorted set",
-            .data { k throws(RedisError) in try k.incrementScore() }),
+            .data { k throws(RedisError) in try k.executeZINCRBY() }),
         RedisCommand(
             "zinter", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Intersect multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, keyCountAt: 1) }),
         RedisCommand(
             "zintercard", -3, .sortedSet, "7.0.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow",
             "Intersect multiple sorted sets and return the cardinality of the result",
             .data { k throws(RedisError) in
-                try k.combineSortedSets(.intersection, countAt: 1, onlyCounts: true)
+                try k.combineSortedSets(.intersection, keyCountAt: 1, onlyCounts: true)
             }),
         RedisCommand(
             "zinterstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Intersect multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, countAt: 2, stores: true) }
+            .data { k throws(RedisError) in
+                try k.combineSortedSets(.intersection, keyCountAt: 2, stores: true)
+            }
         ),
         RedisCommand(
             "zlexcount", 4, .sortedSet, "2.8.9", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Count the number of members in a sorted set between a given lexicographical range",
-            .data { k throws(RedisError) in try k.countRange(.name) }),
+            .data { k throws(RedisError) in try k.countSortedSetRange(.name) }),
         RedisCommand(
             "zmpop", -4, .sortedSet, "7.0.0", [.write, .movableKeys], specs: "RW access delete @1 #0:1:1",
             acl: "write sortedset slow", conditional: .always,
             "Remove and return members with scores in a sorted set",
-            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(countAt: 1) }),
+            .data { k throws(RedisError) in try k.popFromFirstNonEmptySortedSet(keyCountAt: 1) }),
         RedisCommand(
             "zmscore", -3, .sortedSet, "6.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
@@ -85,12 +88,12 @@ extension CommandTable {
             "zpopmax", -2, .sortedSet, "5.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write sortedset fast", conditional: .always,
             "Remove and return members with the highest scores in a sorted set",
-            .data { k throws(RedisError) in try k.popScores(highest: true) }),
+            .data { k throws(RedisError) in try k.executeSortedSetPop(highest: true) }),
         RedisCommand(
             "zpopmin", -2, .sortedSet, "5.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write sortedset fast", conditional: .always,
             "Remove and return members with the lowest scores in a sorted set",
-            .data { k throws(RedisError) in try k.popScores(highest: false) }),
+            .data { k throws(RedisError) in try k.executeSortedSetPop(highest: false) }),
         RedisCommand(
             "zrandmember", -2, .sortedSet, "6.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow", tips: "nondeterministic_output",
@@ -99,22 +102,22 @@ extension CommandTable {
         RedisCommand(
             "zrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read sortedset slow", "Return a range of members in a sorted set",
-            .data { k throws(RedisError) in try k.sortedSetRange() }),
+            .data { k throws(RedisError) in try k.executeZRANGE() }),
         RedisCommand(
             "zrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range",
-            .data { k throws(RedisError) in try k.sortedSetRange(.name, reversed: false) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(.name, reversed: false) }),
         RedisCommand(
             "zrangebyscore", -4, .sortedSet, "1.0.5", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score",
-            .data { k throws(RedisError) in try k.sortedSetRange(.score, reversed: false) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(.score, reversed: false) }),
         RedisCommand(
             "zrangestore", -5, .sortedSet, "6.2.0", [.write, .denyoom], keys: (1, 2, 1),
             specs: "OW update @1 0:1:0 | RO access @2 0:1:0", acl: "write sortedset slow",
             "Store a range of members from sorted set into another key",
-            .data { k throws(RedisError) in try k.sortedSetRange(first: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(sourceKeyAt: 2, stores: true) }),
         RedisCommand(
             "zrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
@@ -128,32 +131,32 @@ extension CommandTable {
             "zremrangebylex", 4, .sortedSet, "2.8.9", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set between the given lexicographical range",
-            .data { k throws(RedisError) in try k.removeRange(.name) }),
+            .data { k throws(RedisError) in try k.removeSortedSetRange(.name) }),
         RedisCommand(
             "zremrangebyrank", 4, .sortedSet, "2.0.0", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set within the given indexes",
-            .data { k throws(RedisError) in try k.removeRange(.rank) }),
+            .data { k throws(RedisError) in try k.removeSortedSetRange(.rank) }),
         RedisCommand(
             "zremrangebyscore", 4, .sortedSet, "1.2.0", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set within the given scores",
-            .data { k throws(RedisError) in try k.removeRange(.score) }),
+            .data { k throws(RedisError) in try k.removeSortedSetRange(.score) }),
         RedisCommand(
             "zrevrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by index, with scores ordered from high to low",
-            .data { k throws(RedisError) in try k.sortedSetRange(.rank, reversed: true) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(.rank, reversed: true) }),
         RedisCommand(
             "zrevrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range, ordered from higher to lower strings.",
-            .data { k throws(RedisError) in try k.sortedSetRange(.name, reversed: true) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(.name, reversed: true) }),
         RedisCommand(
             "zrevrangebyscore", -4, .sortedSet, "2.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score, with scores ordered from high to low",
-            .data { k throws(RedisError) in try k.sortedSetRange(.score, reversed: true) }),
+            .data { k throws(RedisError) in try k.executeZRANGE(.score, reversed: true) }),
         RedisCommand(
             "zrevrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
@@ -172,11 +175,11 @@ extension CommandTable {
         RedisCommand(
             "zunion", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Add multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.union, countAt: 1) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.union, keyCountAt: 1) }),
         RedisCommand(
             "zunionstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Add multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSortedSets(.union, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSortedSets(.union, keyCountAt: 2, stores: true) }),
     ]
 }

@@ -6,7 +6,7 @@ extension CommandTable {
             "xack", -4, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "write stream fast",
             "Acknowledge pending entries of a consumer group",
-            .data { k throws(RedisError) in try k.acknowledgeEntries() }),
+            .data { k throws(RedisError) in try k.executeXACK() }),
         RedisCommand(
             "xadd", -5, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast", tips: "nondeterministic_output",
@@ -16,12 +16,12 @@ extension CommandTable {
             "xautoclaim", -6, .stream, "6.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
             "Find pending entries that have been idle, and give them to a consumer",
-            .data { k throws(RedisError) in try k.claimIdleEntries() }),
+            .data { k throws(RedisError) in try k.executeXAUTOCLAIM() }),
         RedisCommand(
             "xclaim", -6, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
             "Give pending entries to a consumer",
-            .data { k throws(RedisError) in try k.claimEntries() }),
+            .data { k throws(RedisError) in try k.executeXCLAIM() }),
         RedisCommand(
             "xdel", -3, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast",
@@ -51,11 +51,11 @@ extension CommandTable {
                     "xgroup|destroy", 4, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW delete @2 0:1:0", acl: "write stream slow",
                     "Delete a consumer group",
-                    .data { k throws(RedisError) in try k.destroyGroup() }),
+                    .data { k throws(RedisError) in try k.destroyConsumerGroup() }),
                 RedisCommand(
                     "xgroup|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(RedisError) in s.help("xgroup") }),
+                    .server { s throws(RedisError) in s.replyWithHelp(forCommand: "xgroup") }),
                 RedisCommand(
                     "xgroup|setid", -5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW update @2 0:1:0", acl: "write stream slow",
@@ -70,21 +70,21 @@ extension CommandTable {
                     "xinfo|consumers", 4, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow", tips: "nondeterministic_output",
                     "List the consumers of a group",
-                    .data { k throws(RedisError) in try k.describeConsumers() }),
+                    .data { k throws(RedisError) in try k.executeXInfoConsumers() }),
                 RedisCommand(
                     "xinfo|groups", 3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow",
                     "List the consumer groups of a stream",
-                    .data { k throws(RedisError) in try k.describeGroups() }),
+                    .data { k throws(RedisError) in try k.executeXInfoGroups() }),
                 RedisCommand(
                     "xinfo|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(RedisError) in s.help("xinfo") }),
+                    .server { s throws(RedisError) in s.replyWithHelp(forCommand: "xinfo") }),
                 RedisCommand(
                     "xinfo|stream", -3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow",
                     "Describe a stream",
-                    .data { k throws(RedisError) in try k.describeStream() }),
+                    .data { k throws(RedisError) in try k.executeXInfoStream() }),
             ]),
         RedisCommand(
             "xlen", 2, .stream, "5.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
@@ -121,7 +121,7 @@ extension CommandTable {
             "xsetid", -3, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast",
             "An internal command for replicating stream values",
-            .data { k throws(RedisError) in try k.setStreamID() }),
+            .data { k throws(RedisError) in try k.executeXSETID() }),
         RedisCommand(
             "xtrim", -4, .stream, "5.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream slow", tips: "nondeterministic_output",

@@ -12,7 +12,7 @@ enum ConsumerGroupRecord {
     /// The group delivers the entries after this ID. `read` is the number of entries read up to it.
     case start(EntryID, read: Int64?)
     /// The highest delivered ID. Used under eventual consistency, where deliveries don't change the group's `start` record.
-    case progress(StreamGroup.Position?)
+    case progress(StreamGroup.ReadPosition?)
     /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
     case delivery(EntryID, StreamGroup.Delivery?)
@@ -22,36 +22,36 @@ enum ConsumerGroupRecord {
     /// Returns whether a name in a stream identifies a group record rather than an entry.
     static func isRecordName(_ name: ByteString) -> Bool { name.count > 16 }
 
-    func mutation(of key: ByteString, _ group: ByteString) -> Mutation {
+    func asMutation(streamKey key: ByteString, groupName group: ByteString) -> Mutation {
         var (name, value) = (CompactWriter(), CompactWriter())
-        func write(_ kind: UInt8, _ id: EntryID = .least) {
-            name.byte(kind)
+        func writeRecordName(_ kind: UInt8, _ id: EntryID = .least) {
+            name.writeByte(kind)
             name.writeEntryID(id)
-            name.string(group)
+            name.writeString(group)
         }
         switch self {
         case .start(let id, let read):
-            write(1, id)
-            if let read { value.signed(read) }
+            writeRecordName(1, id)
+            if let read { value.writeSignedVarint(read) }
         case .progress(let position):
-            write(2)
+            writeRecordName(2)
             guard let position else { break }
             value.writeEntryID(position.id)
-            value.signed(position.read)
+            value.writeSignedVarint(position.read)
         case .consumer(let consumer, let seen):
-            write(3)
-            name.string(consumer)
-            if let seen { value.signed(seen) }
+            writeRecordName(3)
+            name.writeString(consumer)
+            if let seen { value.writeSignedVarint(seen) }
         case .delivery(let id, let delivery):
-            write(4, id)
+            writeRecordName(4, id)
             guard let delivery else { break }
-            value.string(delivery.consumer)
-            value.signed(delivery.time)
-            value.signed(delivery.count)
-            value.unsigned(delivery.fingerprint)
+            value.writeString(delivery.consumer)
+            value.writeSignedVarint(delivery.time)
+            value.writeSignedVarint(delivery.count)
+            value.writeVarint(delivery.fingerprint)
         case .done(let id, let fingerprint):
-            write(5, id)
-            if let fingerprint { value.unsigned(fingerprint) }
+            writeRecordName(5, id)
+            if let fingerprint { value.writeVarint(fingerprint) }
         }
         return value.bytes.isEmpty
             ? .removeEntry(key, id: ByteString(name.bytes))
@@ -63,24 +63,26 @@ enum ConsumerGroupRecord {
         group: ByteString, ConsumerGroupRecord
     )? {
         var (name, value) = (CompactReader(bytes.bytes), CompactReader(content?.bytes ?? []))
-        guard let kind = try? name.byte(), let id = try? name.readEntryID(), let group = try? name.string()
+        guard let kind = try? name.readByte(), let id = try? name.readEntryID(),
+            let group = try? name.readString()
         else {
             return nil
         }
         let record: ConsumerGroupRecord
         switch kind {
-        case 1: record = .start(id, read: try? value.signed())
+        case 1: record = .start(id, read: try? value.readSignedVarint())
         case 2 where id == .least:
-            record = .progress(try? StreamGroup.Position(id: value.readEntryID(), read: value.signed()))
+            record = .progress(
+                try? StreamGroup.ReadPosition(id: value.readEntryID(), read: value.readSignedVarint()))
         case 3 where id == .least:
-            guard let consumer = try? name.string() else { return nil }
-            record = .consumer(consumer, seen: try? value.signed())
+            guard let consumer = try? name.readString() else { return nil }
+            record = .consumer(consumer, seen: try? value.readSignedVarint())
         case 4:
             let delivery: StreamGroup.Delivery? = try? StreamGroup.Delivery(
-                consumer: value.string(), time: value.signed(), count: value.signed(),
-                fingerprint: value.unsigned())
+                consumer: value.readString(), time: value.readSignedVarint(), count: value.readSignedVarint(),
+                fingerprint: value.readVarint())
             record = .delivery(id, delivery)
-        case 5: record = .done(id, fingerprint: try? value.unsigned())
+        case 5: record = .done(id, fingerprint: try? value.readVarint())
         default: return nil
         }
         return name.remaining == 0 ? (group, record) : nil
@@ -110,13 +112,13 @@ extension Mutation {
 
 extension CompactWriter {
     mutating func writeEntryID(_ id: EntryID) {
-        fixedUInt64(id.milliseconds)
-        fixedUInt64(id.sequence)
+        writeFixedUInt64(id.milliseconds)
+        writeFixedUInt64(id.sequence)
     }
 }
 
 extension CompactReader {
-    mutating func readEntryID() throws(CompactError) -> EntryID {
-        EntryID(milliseconds: try fixedUInt64(), sequence: try fixedUInt64())
+    mutating func readEntryID() throws(CompactDecodingError) -> EntryID {
+        EntryID(milliseconds: try readFixedUInt64(), sequence: try readFixedUInt64())
     }
 }

@@ -14,32 +14,33 @@ extension DumpWriter {
         writeLength(firsts.underestimatedCount)
         for first in firsts {
             writeString(stream[first].id.bytes)
-            writeString(DumpWriter.encodeNode((first..<min(first + 100, stream.count)).map { stream[$0] }))
+            writeString(
+                DumpWriter.encodeListpackNode((first..<min(first + 100, stream.count)).map { stream[$0] }))
         }
         writeLength(stream.count)
         for id in [stream.last, stream.count > 0 ? stream[0].id : .least, stream.highestDeleted] {
-            self.writeID(id)
+            self.writeStreamID(id)
         }
         writeNumber(UInt64(bitPattern: stream.totalAddedCount))
         let groups = stream.sortedGroups.filter(\.exists)
         writeLength(groups.count)
-        for group in groups { self.writeGroup(group, of: stream) }
+        for group in groups { self.writeConsumerGroup(group, of: stream) }
     }
 
-    private mutating func writeID(_ id: EntryID) {
+    private mutating func writeStreamID(_ id: EntryID) {
         writeNumber(id.milliseconds)
         writeNumber(id.sequence)
     }
 
-    private mutating func writeGroup(_ group: StreamGroup, of stream: StreamObject) {
+    private mutating func writeConsumerGroup(_ group: StreamGroup, of stream: StreamObject) {
         var position = group.position
         // The dump format has only one last-delivered ID. If an entry with a lower ID arrived late and is still undelivered, move
         // the ID before that entry, so that it isn't skipped.
         if let due = stream.undeliveredIndices(for: group, atMost: 1).first, stream[due].id <= position.id {
-            position = StreamGroup.Position(id: stream[due].id.previous ?? .least, read: -1)
+            position = StreamGroup.ReadPosition(id: stream[due].id.previous ?? .least, read: -1)
         }
         writeString(group.name)
-        writeID(position.id)
+        writeStreamID(position.id)
         writeNumber(UInt64(bitPattern: position.read))
         writeLength(group.pending.count)
         for index in 0..<group.pending.count {
@@ -58,33 +59,33 @@ extension DumpWriter {
     }
 
     /// Encodes entries as a listpack node without common fields.
-    private static func encodeNode(_ entries: [StreamObject.Entry]) -> ByteString {
+    private static func encodeListpackNode(_ entries: [StreamObject.Entry]) -> ByteString {
         var (body, count) = (DumpWriter(), 0)
-        func end(_ width: Int) {
-            let groups = RedisCompactEncodings.backLengthSize(width)
+        func writeBackLength(_ width: Int) {
+            let groups = RedisCompactEncodings.listpackBackLengthSize(forElementSize: width)
             for group in (0..<groups).reversed() {
                 body.bytes.append(UInt8(width >> (7 * group) & 127) | (group == groups - 1 ? 0 : 128))
             }
             count += 1
         }
-        func add(_ number: UInt64) {
+        func appendListpackInteger(_ number: UInt64) {
             body.bytes.append(number < 128 ? UInt8(number) : 0xF4)
             if number >= 128 { body.writeLittleEndian(number) }
-            end(number < 128 ? 1 : 9)
+            writeBackLength(number < 128 ? 1 : 9)
         }
-        for number in [entries.count, 0, 0, 0] { add(UInt64(number)) }
+        for number in [entries.count, 0, 0, 0] { appendListpackInteger(UInt64(number)) }
         for entry in entries {
-            add(0)
-            add(entry.id.milliseconds &- entries[0].id.milliseconds)
-            add(entry.id.sequence &- entries[0].id.sequence)
-            add(UInt64(entry.words.count / 2))
+            appendListpackInteger(0)
+            appendListpackInteger(entry.id.milliseconds &- entries[0].id.milliseconds)
+            appendListpackInteger(entry.id.sequence &- entries[0].id.sequence)
+            appendListpackInteger(UInt64(entry.words.count / 2))
             for word in entry.words {
                 body.bytes.append(word.count < 64 ? 0x80 | UInt8(word.count) : 0xF0)
                 if word.count >= 64 { body.writeLittleEndian(UInt32(truncatingIfNeeded: word.count)) }
                 body.bytes += word.bytes
-                end(word.count + (word.count < 64 ? 1 : 5))
+                writeBackLength(word.count + (word.count < 64 ? 1 : 5))
             }
-            add(UInt64(entry.words.count + 4))
+            appendListpackInteger(UInt64(entry.words.count + 4))
         }
         var head = DumpWriter()
         head.writeLittleEndian(UInt32(truncatingIfNeeded: body.bytes.count + 7))
@@ -94,47 +95,49 @@ extension DumpWriter {
 }
 
 extension DumpReader {
-    private typealias BadData = DumpPayload.BadData
+    private typealias BadData = DumpPayload.MalformedPayload
 
-    mutating func readStream(hasCounters: Bool) throws(DumpPayload.BadData) -> StreamObject {
+    mutating func readStream(hasCounters: Bool) throws(DumpPayload.MalformedPayload) -> StreamObject {
         let stream = StreamObject()
         for _ in 0..<(try readCount()) {
             guard let first = EntryID(try readString()) else { throw BadData() }
-            try DumpReader.decodeNode(
-                try RedisCompactEncodings.decodeListpack(try readString().bytes), from: first, to: stream)
+            try DumpReader.decodeListpackNode(
+                try RedisCompactEncodings.decodeListpack(try readString().bytes), firstID: first, into: stream
+            )
             // Limit the decoded size, because common fields are stored once in the dump but repeated in each entry in memory.
             guard stream.footprint / 16 <= stringMaximum else { throw BadData() }
         }
         guard try readNumber() == UInt64(stream.count) else { throw BadData() }
-        stream.setLastID(try readID())
+        stream.setLastID(try readStreamID())
         if hasCounters {
-            _ = try readID()
-            stream.highestDeleted = try readID()
+            _ = try readStreamID()
+            stream.highestDeleted = try readStreamID()
             stream.removed = Int64(bitPattern: try readNumber()) &- Int64(stream.count)
         }
         for _ in 0..<(try readCount()) {
             let name = try readString()
-            let start = try readID()
-            let read = hasCounters ? Int64(bitPattern: try readNumber()) : stream.countAdded(through: start)
+            let start = try readStreamID()
+            let read =
+                hasCounters ? Int64(bitPattern: try readNumber()) : stream.entriesAddedCount(through: start)
             guard stream.groups[name] == nil else { throw BadData() }
-            stream.apply(.start(start, read: read), to: name)
+            stream.apply(.start(start, read: read), toGroup: name)
             try readPendingEntries(of: name, stream)
         }
         return stream
     }
 
-    private mutating func readID() throws(BadData) -> EntryID {
+    private mutating func readStreamID() throws(BadData) -> EntryID {
         EntryID(milliseconds: try readNumber(), sequence: try readNumber())
     }
 
-    private mutating func readRawID() throws(BadData) -> EntryID {
+    private mutating func readBigEndianStreamID() throws(BadData) -> EntryID {
         EntryID(milliseconds: try readBigEndian(8), sequence: try readBigEndian(8))
     }
 
     private mutating func readPendingEntries(of group: ByteString, _ stream: StreamObject) throws(BadData) {
         var ownerless: [EntryID: StreamGroup.Delivery] = [:]
         for _ in 0..<(try readCount()) {
-            let id = try readRawID()
+            let id = try readBigEndianStreamID()
             let time = try readLittleEndian(8)
             let count = try readNumber()
             ownerless[id] = StreamGroup.Delivery(
@@ -143,18 +146,20 @@ extension DumpReader {
         }
         for _ in 0..<(try readCount()) {
             let name = try readString()
-            stream.apply(.consumer(name, seen: Int64(bitPattern: try readLittleEndian(8))), to: group)
+            stream.apply(.consumer(name, seen: Int64(bitPattern: try readLittleEndian(8))), toGroup: group)
             for _ in 0..<(try readCount()) {
-                let id = try readRawID()
+                let id = try readBigEndianStreamID()
                 guard var delivery = ownerless.removeValue(forKey: id) else { throw BadData() }
                 delivery.consumer = name
-                stream.apply(.delivery(id, delivery), to: group)
+                stream.apply(.delivery(id, delivery), toGroup: group)
             }
         }
         guard ownerless.isEmpty else { throw BadData() }
     }
 
-    private static func decodeNode(_ node: [ByteString], from first: EntryID, to stream: StreamObject)
+    private static func decodeListpackNode(
+        _ node: [ByteString], firstID first: EntryID, into stream: StreamObject
+    )
         throws(BadData)
     {
         var rest = node[...]
@@ -162,13 +167,13 @@ extension DumpReader {
             guard let number = rest.popFirst()?.integer else { throw BadData() }
             return UInt64(bitPattern: number)
         }
-        func take(_ count: UInt64) throws(BadData) -> [ByteString] {
+        func nextElements(_ count: UInt64) throws(BadData) -> [ByteString] {
             guard count <= rest.count else { throw BadData() }
             defer { rest = rest.dropFirst(Int(count)) }
             return Array(rest.prefix(Int(count)))
         }
-        _ = try take(2)
-        let common = try take(try number())
+        _ = try nextElements(2)
+        let common = try nextElements(try number())
         guard try number() == 0 else { throw BadData() }
         while !rest.isEmpty {
             let flags = try number()
@@ -178,12 +183,12 @@ extension DumpReader {
                 milliseconds: first.milliseconds &+ milliseconds, sequence: first.sequence &+ sequence)
             let words: [ByteString] =
                 flags & 2 == 0
-                ? try take(try number() &* 2)
-                : zip(common, try take(UInt64(common.count))).flatMap { [$0, $1] }
+                ? try nextElements(try number() &* 2)
+                : zip(common, try nextElements(UInt64(common.count))).flatMap { [$0, $1] }
             _ = try number()
             guard flags & 1 == 0 else { continue }
             guard id > stream.last, !words.isEmpty else { throw BadData() }
-            stream.set(id, words)
+            stream.setEntry(id, fieldsAndValues: words)
         }
     }
 }

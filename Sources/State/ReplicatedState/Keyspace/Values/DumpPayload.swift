@@ -88,14 +88,16 @@ enum DumpPayload {
         return appendingFooter(out)
     }
 
-    static func decodeLibraries(_ payload: ByteString, limits: KeyspaceSettings) throws(BadData)
+    static func decodeLibraries(_ payload: ByteString, limits: KeyspaceSettings) throws(MalformedPayload)
         -> [ByteString]
     {
         var reader = DumpReader(
             bytes: Array(payload.bytes.dropLast(footerBytes)), stringMaximum: limits.stringBytesMaximum)
         var codes: [ByteString] = []
         while let mark = try? reader.readByte() {
-            guard mark == libraryMark, codes.count < Limits.stateLibrariesMaximum else { throw BadData() }
+            guard mark == libraryMark, codes.count < Limits.stateLibrariesMaximum else {
+                throw MalformedPayload()
+            }
             codes.append(try reader.readString())
         }
         return codes
@@ -113,14 +115,14 @@ enum DumpPayload {
         return CRC64.checksum(bytes[..<end]) == sum
     }
 
-    struct BadData: Error {}
+    struct MalformedPayload: Error {}
 
     static func decode(
         _ payload: ByteString, hash: SeededHash, limits: KeyspaceSettings
-    ) throws(BadData) -> Value {
+    ) throws(MalformedPayload) -> Value {
         var reader = DumpReader(
             bytes: Array(payload.bytes.dropLast(footerBytes)), stringMaximum: limits.stringBytesMaximum)
-        guard let kind = Kind(rawValue: try reader.readByte()) else { throw BadData() }
+        guard let kind = Kind(rawValue: try reader.readByte()) else { throw MalformedPayload() }
         switch kind {
         case .string: return Value(string: try reader.readString())
         case .list, .listZiplist, .listQuicklist, .listQuicklist2:
@@ -130,13 +132,13 @@ enum DumpPayload {
         case .set, .setIntset:
             let set = SetObject(hash: hash)
             for member in try readElements(kind, &reader) {
-                guard set.add(member, limits: limits) else { throw BadData() }
+                guard set.add(member, limits: limits) else { throw MalformedPayload() }
             }
             return .set(set)
         case .hash, .hashZiplist, .hashListpack:
             let object = HashObject(hash: hash)
             for (field, value) in try readPairs(kind, &reader) {
-                guard object.set(field, value, limits: limits) else { throw BadData() }
+                guard object.set(field, value, limits: limits) else { throw MalformedPayload() }
             }
             return .hash(object)
         case .stream, .streamOld: return .stream(try reader.readStream(hasCounters: kind == .stream))
@@ -145,7 +147,7 @@ enum DumpPayload {
             let object = SortedSetObject(hash: hash)
             for (member, text) in try readPairs(kind, &reader) {
                 guard let score = text.double, object.set(member, score, limits: limits) else {
-                    throw BadData()
+                    throw MalformedPayload()
                 }
             }
             return .sorted(object)
@@ -154,26 +156,27 @@ enum DumpPayload {
 
     private static func readSortedSet(
         _ reader: inout DumpReader, _ hash: SeededHash, _ limits: KeyspaceSettings
-    ) throws(BadData) -> SortedSetObject {
+    ) throws(MalformedPayload) -> SortedSetObject {
         let object = SortedSetObject(hash: hash)
         for _ in 0..<(try reader.readCount()) {
             let member = try reader.readString()
             let score = Double(bitPattern: try reader.readLittleEndian(8))
-            guard !score.isNaN, object.set(member, score, limits: limits) else { throw BadData() }
+            guard !score.isNaN, object.set(member, score, limits: limits) else { throw MalformedPayload() }
         }
         return object
     }
 
     private static func readPairs(
         _ kind: Kind, _ reader: inout DumpReader
-    ) throws(BadData) -> [(ByteString, ByteString)] {
+    ) throws(MalformedPayload) -> [(ByteString, ByteString)] {
         let all = try readElements(kind, &reader)
-        guard all.count % 2 == 0 else { throw BadData() }
+        guard all.count % 2 == 0 else { throw MalformedPayload() }
         return stride(from: 0, to: all.count, by: 2).map { (all[$0], all[$0 + 1]) }
     }
 
     /// Reads a collection's elements in order. Throws if the collection is empty or malformed.
-    private static func readElements(_ kind: Kind, _ reader: inout DumpReader) throws(BadData) -> [ByteString]
+    private static func readElements(_ kind: Kind, _ reader: inout DumpReader) throws(MalformedPayload)
+        -> [ByteString]
     {
         var all: [ByteString] = []
         switch kind {
@@ -196,12 +199,12 @@ enum DumpPayload {
                 switch container {
                 case 1: all.append(node)
                 case 2: all += try RedisCompactEncodings.decodeListpack(node.bytes)
-                default: throw BadData()
+                default: throw MalformedPayload()
                 }
             }
-        case .string, .sorted, .stream, .streamOld: throw BadData()
+        case .string, .sorted, .stream, .streamOld: throw MalformedPayload()
         }
-        if all.isEmpty { throw BadData() }
+        if all.isEmpty { throw MalformedPayload() }
         return all
     }
 }
@@ -264,76 +267,77 @@ struct DumpReader {
         self.stringMaximum = stringMaximum
     }
 
-    mutating func readByte() throws(DumpPayload.BadData) -> UInt8 {
-        guard position < bytes.count else { throw DumpPayload.BadData() }
+    mutating func readByte() throws(DumpPayload.MalformedPayload) -> UInt8 {
+        guard position < bytes.count else { throw DumpPayload.MalformedPayload() }
         position += 1
         return bytes[position - 1]
     }
 
-    mutating func readLittleEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
+    mutating func readLittleEndian(_ width: Int) throws(DumpPayload.MalformedPayload) -> UInt64 {
         var number: UInt64 = 0
         for shift in 0..<width { number |= UInt64(try readByte()) << UInt64(shift * 8) }
         return number
     }
 
-    mutating func readBigEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
+    mutating func readBigEndian(_ width: Int) throws(DumpPayload.MalformedPayload) -> UInt64 {
         var number: UInt64 = 0
         for _ in 0..<width { number = number << 8 | UInt64(try readByte()) }
         return number
     }
 
     /// Reads an RDB length. If `isSpecial` is true, the number identifies a special string encoding instead.
-    private mutating func readLength() throws(DumpPayload.BadData) -> (UInt64, isSpecial: Bool) {
+    private mutating func readLength() throws(DumpPayload.MalformedPayload) -> (UInt64, isSpecial: Bool) {
         let first = try readByte()
         switch first >> 6 {
         case 0: return (UInt64(first), false)
         case 1: return (UInt64(first & 0x3F) << 8 | UInt64(try readByte()), false)
         case 3: return (UInt64(first & 0x3F), true)
         default:
-            guard first == 0x80 || first == 0x81 else { throw DumpPayload.BadData() }
+            guard first == 0x80 || first == 0x81 else { throw DumpPayload.MalformedPayload() }
             return (try readBigEndian(first == 0x80 ? 4 : 8), false)
         }
     }
 
-    mutating func readNumber() throws(DumpPayload.BadData) -> UInt64 {
+    mutating func readNumber() throws(DumpPayload.MalformedPayload) -> UInt64 {
         let (number, isSpecial) = try readLength()
-        guard !isSpecial else { throw DumpPayload.BadData() }
+        guard !isSpecial else { throw DumpPayload.MalformedPayload() }
         return number
     }
 
     /// Reads a count of items. Each item takes at least a byte, so a count above the number of remaining bytes is rejected.
-    mutating func readCount() throws(DumpPayload.BadData) -> Int {
+    mutating func readCount() throws(DumpPayload.MalformedPayload) -> Int {
         let number = try readNumber()
-        guard number <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
+        guard number <= UInt64(bytes.count - position) else { throw DumpPayload.MalformedPayload() }
         return Int(number)
     }
 
-    private mutating func readBytes(_ count: UInt64) throws(DumpPayload.BadData) -> ArraySlice<UInt8> {
-        guard count <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
+    private mutating func readBytes(_ count: UInt64) throws(DumpPayload.MalformedPayload) -> ArraySlice<UInt8>
+    {
+        guard count <= UInt64(bytes.count - position) else { throw DumpPayload.MalformedPayload() }
         position += Int(count)
         return bytes[position - Int(count)..<position]
     }
 
-    mutating func readString() throws(DumpPayload.BadData) -> ByteString {
+    mutating func readString() throws(DumpPayload.MalformedPayload) -> ByteString {
         let (number, isSpecial) = try readLength()
         guard isSpecial else { return ByteString(Array(try readBytes(number))) }
         switch number {
-        case 0: return text(Int64(Int8(truncatingIfNeeded: try readLittleEndian(1))))
-        case 1: return text(Int64(Int16(truncatingIfNeeded: try readLittleEndian(2))))
-        case 2: return text(Int64(Int32(truncatingIfNeeded: try readLittleEndian(4))))
+        case 0: return decimalText(Int64(Int8(truncatingIfNeeded: try readLittleEndian(1))))
+        case 1: return decimalText(Int64(Int16(truncatingIfNeeded: try readLittleEndian(2))))
+        case 2: return decimalText(Int64(Int32(truncatingIfNeeded: try readLittleEndian(4))))
         case 3:
             let packed = try readLength()
             let size = try readLength()
             guard !packed.isSpecial, !size.isSpecial, size.0 <= UInt64(stringMaximum) else {
-                throw DumpPayload.BadData()
+                throw DumpPayload.MalformedPayload()
             }
             return ByteString(
                 try RedisCompactEncodings.decompressLZF(Array(try readBytes(packed.0)), count: Int(size.0)))
-        default: throw DumpPayload.BadData()
+        default: throw DumpPayload.MalformedPayload()
         }
     }
 
-    private func text(_ number: Int64) -> ByteString { ByteString(DecimalText.bytes(of: number)) }
+    private func decimalText(_ number: Int64) -> ByteString { ByteString(DecimalText.bytes(of: number)) }
 }
 
 /// The CRC-64 variant that Redis uses (Jones): polynomial 0xAD93D23594C935A9, reflected, without initial or final inversion.

@@ -60,14 +60,14 @@ struct Geohash: Equatable {
 
     /// The centre of this geohash's grid cell.
     var coordinates: Coordinates {
-        func middle(_ bits: UInt32, _ maximum: Double) -> Double {
+        func cellCentre(_ bits: UInt32, _ maximum: Double) -> Double {
             let size = Double(1 << Geohash.bits)
             let low = -maximum + Double(bits) / size * (2 * maximum)
             let high = -maximum + (Double(bits) + 1) / size * (2 * maximum)
             return min(max((low + high) / 2, -maximum), maximum)
         }
-        let longitude = middle(longitudeBits, Geohash.longitudeMaximum)
-        return Coordinates(longitude, middle(latitudeBits, Geohash.latitudeMaximum))!
+        let longitude = cellCentre(longitudeBits, Geohash.longitudeMaximum)
+        return Coordinates(longitude, cellCentre(latitudeBits, Geohash.latitudeMaximum))!
     }
 
     /// The geohash string that GEOHASH returns: eleven base-32 digits, of which the last is always 0.
@@ -143,14 +143,15 @@ extension Geohash.Coordinates {
                 longitudes = [(west, east)]
             }
         }
-        return longitudes.flatMap { Self.cellRanges($0.0, $0.1, south, north) }.sorted { one, two in
-            if one.contains(own) != two.contains(own) { return one.contains(own) }
-            return one.lowerBound < two.lowerBound
-        }
+        return longitudes.flatMap { Self.cellScoreRanges(west: $0.0, east: $0.1, south: south, north: north) }
+            .sorted { one, two in
+                if one.contains(own) != two.contains(own) { return one.contains(own) }
+                return one.lowerBound < two.lowerBound
+            }
     }
 
-    private static func cellRanges(
-        _ west: Double, _ east: Double, _ south: Double, _ north: Double
+    private static func cellScoreRanges(
+        west: Double, east: Double, south: Double, north: Double
     ) -> [Range<UInt64>] {
         guard let low = Self(west, south).map({ Geohash($0) }),
             let high = Self(east, north).map({ Geohash($0) })
@@ -161,8 +162,10 @@ extension Geohash.Coordinates {
         let right = high.longitudeBits
         let top = high.latitudeBits
         var shift: UInt32 = 0
-        func count(_ first: UInt32, _ last: UInt32) -> UInt64 { UInt64(last >> shift - first >> shift + 1) }
-        while count(left, right) * count(bottom, top) > 12 { shift += 1 }
+        func cellCount(_ first: UInt32, _ last: UInt32) -> UInt64 {
+            UInt64(last >> shift - first >> shift + 1)
+        }
+        while cellCount(left, right) * cellCount(bottom, top) > 12 { shift += 1 }
         var ranges: [Range<UInt64>] = []
         for x in left >> shift...right >> shift {
             for y in bottom >> shift...top >> shift {
@@ -197,25 +200,25 @@ enum GeoShape {
 /// Replacements for the C library's trigonometric functions, for the range of angles that geohashes need.
 enum Trigonometry {
     /// Returns the sine of an angle between -2π and 2π.
-    static func sine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 0) }
-    static func cosine(_ angle: Double) -> Double { shiftedSine(angle, quarters: 1) }
+    static func sine(_ angle: Double) -> Double { shiftedSine(angle, quarterTurns: 0) }
+    static func cosine(_ angle: Double) -> Double { shiftedSine(angle, quarterTurns: 1) }
 
     /// Returns the sine of `angle` + `quarters` × π/2.
-    private static func shiftedSine(_ angle: Double, quarters: Int) -> Double {
+    private static func shiftedSine(_ angle: Double, quarterTurns quarters: Int) -> Double {
         let turns = (angle / (Double.pi / 2)).rounded()
         // Subtract π/2 in two parts, to preserve precision near its multiples.
         var rest = angle.addingProduct(-turns, 1.5707963267948966)
         rest = rest.addingProduct(-turns, 6.123233995736766e-17)
         switch (Int(turns) + quarters) & 3 {
-        case 0: return taylorSeries(rest, first: 1)
-        case 1: return taylorSeries(rest, first: 0)
-        case 2: return -taylorSeries(rest, first: 1)
-        default: return -taylorSeries(rest, first: 0)
+        case 0: return sineOrCosineSeries(rest, lowestPower: 1)
+        case 1: return sineOrCosineSeries(rest, lowestPower: 0)
+        case 2: return -sineOrCosineSeries(rest, lowestPower: 1)
+        default: return -sineOrCosineSeries(rest, lowestPower: 0)
         }
     }
 
     /// Evaluates a Taylor series for |x| ≤ π/4. `first` is the lowest power: 1 for the sine, or 0 for the cosine.
-    private static func taylorSeries(_ x: Double, first: Int) -> Double {
+    private static func sineOrCosineSeries(_ x: Double, lowestPower first: Int) -> Double {
         var sum = 0.0
         for power in stride(from: first + 18, through: first + 2, by: -2) {
             // Evaluate 1 − x²/((n−1)n) · (1 − …) from the innermost term outwards.

@@ -139,15 +139,15 @@ struct HashTable<Value> {
     @discardableResult
     mutating func remove(at index: Int) -> Value {
         rehashStep()
-        if !buckets.isEmpty { unlink(index) }
+        if !buckets.isEmpty { unlinkFromBucket(index) }
         let entry: Entry
         if count <= Self.orderedMaximum {
             entry = pages[0].remove(at: index)
-            if index < count - 1 { renumber(above: index) }
+            if index < count - 1 { decrementLinks(above: index) }
         } else {
             let last = count - 1
             if index != last {
-                relink(last, to: index)
+                redirectLink(from: last, to: index)
                 let mover = pages[pages.count - 1].removeLast()
                 entry = self[index]
                 self[index] = mover
@@ -197,14 +197,16 @@ struct HashTable<Value> {
     // MARK: Bucket chains
 
     /// Removes an entry from its bucket's chain.
-    private mutating func unlink(_ index: Int) { replaceLink(to: index, by: self[index].next) }
-
-    /// Redirects the link that points to entry `old` to entry `new`.
-    private mutating func relink(_ old: Int, to new: Int) {
-        replaceLink(to: old, by: Int32(truncatingIfNeeded: new))
+    private mutating func unlinkFromBucket(_ index: Int) {
+        replaceBucketLink(to: index, by: self[index].next)
     }
 
-    private mutating func replaceLink(to index: Int, by next: Int32) {
+    /// Redirects the link that points to entry `old` to entry `new`.
+    private mutating func redirectLink(from old: Int, to new: Int) {
+        replaceBucketLink(to: old, by: Int32(truncatingIfNeeded: new))
+    }
+
+    private mutating func replaceBucketLink(to index: Int, by next: Int32) {
         let hash = Int(self[index].hash)
         if isRehashing {
             let bucket = hash & (oldBuckets.count &- 1)
@@ -213,18 +215,18 @@ struct HashTable<Value> {
                     oldBuckets[bucket] = next
                     return
                 }
-                if replaceLink(after: oldBuckets[bucket], to: index, by: next) { return }
+                if replaceLinkInChain(after: oldBuckets[bucket], to: index, by: next) { return }
             }
         }
         let bucket = hash & (buckets.count &- 1)
         if Int(buckets[bucket]) == index {
             buckets[bucket] = next
         } else {
-            _ = replaceLink(after: buckets[bucket], to: index, by: next)
+            _ = replaceLinkInChain(after: buckets[bucket], to: index, by: next)
         }
     }
 
-    private mutating func replaceLink(after head: Int32, to index: Int, by next: Int32) -> Bool {
+    private mutating func replaceLinkInChain(after head: Int32, to index: Int, by next: Int32) -> Bool {
         var walk = Int(head)
         while walk >= 0 {
             let following = Int(self[walk].next)
@@ -238,7 +240,7 @@ struct HashTable<Value> {
     }
 
     /// Decrements all links above `index`, after a removal has shifted the later entries of the only page down.
-    private mutating func renumber(above index: Int) {
+    private mutating func decrementLinks(above index: Int) {
         guard !buckets.isEmpty else { return }
         let limit = Int32(truncatingIfNeeded: index)
         for bucket in buckets.indices where buckets[bucket] > limit { buckets[bucket] &-= 1 }
@@ -254,16 +256,16 @@ struct HashTable<Value> {
             buckets = Buckets(repeating: -1, count: 16)
             for index in 0..<count { linkIntoBucket(index) }
         } else if count >= buckets.count, count < Int(Int32.max) / 4 {
-            resize(to: buckets.count * 2)
+            startRehash(bucketCount: buckets.count * 2)
         }
     }
 
     private mutating func shrinkIfSparse() {
         guard !isRehashing, buckets.count > 16, count < buckets.count / 8 else { return }
-        resize(to: buckets.count / 2)
+        startRehash(bucketCount: buckets.count / 2)
     }
 
-    private mutating func resize(to size: Int) {
+    private mutating func startRehash(bucketCount size: Int) {
         // Finish the previous rehash before starting the next. Usually it is already complete.
         while isRehashing { rehashStep(1 << 10) }
         oldBuckets = buckets

@@ -23,7 +23,7 @@ struct HyperLogLog {
 
     private(set) var bytes: [UInt8]
 
-    struct Corrupted: Error {}
+    struct CorruptEncoding: Error {}
 
     /// Creates an empty HyperLogLog: the sparse encoding with a single run of zeros.
     init() { bytes = Array("HYLL".utf8) + [1] + [UInt8](repeating: 0, count: 11) + [0x7F, 0xFF] }
@@ -49,34 +49,36 @@ struct HyperLogLog {
     // MARK: Adding
 
     /// Adds an element, and returns whether a register changed.
-    mutating func add(_ element: ByteString, sparseMaximum: Int) throws(Corrupted) -> Bool {
-        let hash = element.withUnsafeBytes(HyperLogLog.hash)
+    mutating func add(_ element: ByteString, sparseMaximum: Int) throws(CorruptEncoding) -> Bool {
+        let hash = element.withUnsafeBytes(HyperLogLog.murmurHash64A)
         let rest = hash >> 14 | 1 << UInt64(HyperLogLog.rankBits)
         let rank = UInt8(rest.trailingZeroBitCount + 1)
         return try raiseRegister(Int(hash & 0x3FFF), to: rank, sparseMaximum: sparseMaximum)
     }
 
     /// Raises a register to at least `value` (1 ... 63), and returns whether the register changed.
-    mutating func raiseRegister(_ register: Int, to value: UInt8, sparseMaximum: Int) throws(Corrupted)
+    mutating func raiseRegister(_ register: Int, to value: UInt8, sparseMaximum: Int) throws(CorruptEncoding)
         -> Bool
     {
         if !isDense {
-            if let isChanged = try raiseSparse(register, to: value, sparseMaximum) { return isChanged }
+            if let isChanged = try raiseSparseRegister(register, to: value, sparseMaximum: sparseMaximum) {
+                return isChanged
+            }
             try convertToDense()
         }
-        guard HyperLogLog.register(register, of: bytes) < value else { return false }
-        HyperLogLog.set(register, to: value, of: &bytes)
+        guard HyperLogLog.readDenseRegister(register, in: bytes) < value else { return false }
+        HyperLogLog.setDenseRegister(register, to: value, in: &bytes)
         return true
     }
 
-    private static func register(_ number: Int, of bytes: [UInt8]) -> UInt8 {
+    private static func readDenseRegister(_ number: Int, in bytes: [UInt8]) -> UInt8 {
         let position = headerBytes + number * 6 / 8
         let shift = UInt16(number * 6 & 7)
         let high = position + 1 < bytes.count ? UInt16(bytes[position + 1]) << 8 : 0
         return UInt8((UInt16(bytes[position]) | high) >> shift & 63)
     }
 
-    private static func set(_ number: Int, to value: UInt8, of bytes: inout [UInt8]) {
+    private static func setDenseRegister(_ number: Int, to value: UInt8, in bytes: inout [UInt8]) {
         let position = headerBytes + number * 6 / 8
         let shift = UInt16(number * 6 & 7)
         let mask = UInt16(63) << shift
@@ -88,7 +90,7 @@ struct HyperLogLog {
 
     // MARK: Sparse encoding
 
-    private struct Run {
+    private struct SparseRun {
         /// The value of each register in the run, which may be zero.
         var value: UInt8
         var count: Int
@@ -127,20 +129,21 @@ struct HyperLogLog {
     }
 
     /// Raises a register in the sparse encoding, and returns whether it changed. Returns nil if the dense encoding is needed.
-    private mutating func raiseSparse(
-        _ register: Int, to value: UInt8, _ maximum: Int
-    ) throws(Corrupted) -> Bool? {
-        if value > Run.valueMaximum { return nil }
+    private mutating func raiseSparseRegister(
+        _ register: Int, to value: UInt8, sparseMaximum maximum: Int
+    ) throws(CorruptEncoding) -> Bool? {
+        if value > SparseRun.valueMaximum { return nil }
         var position = HyperLogLog.headerBytes
         var first = 0
         var before: Int?
         while position < bytes.count {
-            let run = Run(bytes, at: position)
+            let run = SparseRun(bytes, at: position)
             if register < first + run.count {
                 if run.value >= value { return false }
                 let after = first + run.count - 1 - register
-                var spelled = Run(value: run.value, count: register - first).bytes
-                spelled += Run(value: value, count: 1).bytes + Run(value: run.value, count: after).bytes
+                var spelled = SparseRun(value: run.value, count: register - first).bytes
+                spelled +=
+                    SparseRun(value: value, count: 1).bytes + SparseRun(value: run.value, count: after).bytes
                 let growth = spelled.count - run.width
                 if growth > 0, bytes.count + growth > maximum { return nil }
                 // If the string ends in the middle of this run, also drop the last byte of the run's replacement.
@@ -154,19 +157,19 @@ struct HyperLogLog {
             position += run.width
             first += run.count
         }
-        throw Corrupted()
+        throw CorruptEncoding()
     }
 
     /// Merges adjacent runs of equal value that fit in one run, examining at most five positions.
     private mutating func mergeAdjacentRuns(from start: Int) {
         var position = start
         for _ in 0..<5 where position < bytes.count {
-            let run = Run(bytes, at: position)
+            let run = SparseRun(bytes, at: position)
             if run.value > 0, position + 1 < bytes.count {
-                let next = Run(bytes, at: position + 1)
-                if next.value == run.value, run.count + next.count <= Run.countMaximum {
+                let next = SparseRun(bytes, at: position + 1)
+                if next.value == run.value, run.count + next.count <= SparseRun.countMaximum {
                     bytes.remove(at: position)
-                    bytes[position] = Run(value: run.value, count: run.count + next.count).bytes[0]
+                    bytes[position] = SparseRun(value: run.value, count: run.count + next.count).bytes[0]
                     continue
                 }
             }
@@ -174,44 +177,44 @@ struct HyperLogLog {
         }
     }
 
-    mutating func convertToDense() throws(Corrupted) {
+    mutating func convertToDense() throws(CorruptEncoding) {
         if isDense { return }
         var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
-        try merge(into: &values)
+        try mergeRegisters(into: &values)
         bytes = Array(bytes[..<HyperLogLog.headerBytes])
         bytes[4] = 0
         bytes += [UInt8](repeating: 0, count: HyperLogLog.denseBytes - HyperLogLog.headerBytes)
         for (number, value) in values.enumerated() where value > 0 {
-            HyperLogLog.set(number, to: value, of: &bytes)
+            HyperLogLog.setDenseRegister(number, to: value, in: &bytes)
         }
     }
 
     // MARK: Reading
 
     /// Merges the registers into `values`, which has 16,384 elements, by taking the maximum of each.
-    func merge(into values: inout [UInt8]) throws(Corrupted) {
+    func mergeRegisters(into values: inout [UInt8]) throws(CorruptEncoding) {
         if isDense {
             for number in values.indices {
-                values[number] = max(values[number], HyperLogLog.register(number, of: bytes))
+                values[number] = max(values[number], HyperLogLog.readDenseRegister(number, in: bytes))
             }
             return
         }
         var number = 0
-        for run in runs() {
-            guard number + run.count <= values.count else { throw Corrupted() }
+        for run in sparseRuns() {
+            guard number + run.count <= values.count else { throw CorruptEncoding() }
             if run.value > 0 {
                 for one in number..<number + run.count { values[one] = max(values[one], run.value) }
             }
             number += run.count
         }
-        guard number == values.count else { throw Corrupted() }
+        guard number == values.count else { throw CorruptEncoding() }
     }
 
-    private func runs() -> [Run] {
-        var runs: [Run] = []
+    private func sparseRuns() -> [SparseRun] {
+        var runs: [SparseRun] = []
         var position = HyperLogLog.headerBytes
         while position < bytes.count {
-            let run = Run(bytes, at: position)
+            let run = SparseRun(bytes, at: position)
             runs.append(run)
             position += run.width
         }
@@ -220,26 +223,26 @@ struct HyperLogLog {
 
     /// Returns the runs of the sparse encoding in the text format of PFDEBUG DECODE.
     func sparseRunsDescription() -> String {
-        runs().map { run in
+        sparseRuns().map { run in
             run.value > 0 ? "v:\(run.value),\(run.count)" : "\(run.width == 1 ? "z" : "Z"):\(run.count)"
         }.joined(separator: " ")
     }
 
     // MARK: Estimation
 
-    static func estimate(_ values: [UInt8]) -> UInt64 {
+    static func estimateCardinality(registers values: [UInt8]) -> UInt64 {
         var counts = [Double](repeating: 0, count: 64)
         for value in values { counts[Int(value & 63)] += 1 }
         let m = Double(registers)
-        var z = m * tau(1 - counts[rankBits + 1] / m)
+        var z = m * tauCorrection(1 - counts[rankBits + 1] / m)
         for rank in stride(from: rankBits, through: 1, by: -1) { z = (z + counts[rank]) * 0.5 }
-        z += m * sigma(counts[0] / m)
+        z += m * sigmaCorrection(counts[0] / m)
         // The estimator's constant, 1 / (2 ln 2).
         let alpha = 0.721347520444481703680
         return UInt64(exactly: (alpha * m * m / z).rounded(.toNearestOrAwayFromZero)) ?? 0
     }
 
-    private static func sigma(_ start: Double) -> Double {
+    private static func sigmaCorrection(_ start: Double) -> Double {
         if start == 1 { return .infinity }
         var x = start
         var y = 1.0
@@ -253,7 +256,7 @@ struct HyperLogLog {
         }
     }
 
-    private static func tau(_ start: Double) -> Double {
+    private static func tauCorrection(_ start: Double) -> Double {
         if start == 0 || start == 1 { return 0 }
         var x = start
         var y = 1.0
@@ -270,7 +273,7 @@ struct HyperLogLog {
     // MARK: Hashing
 
     /// Computes MurmurHash64A (Appleby) with Redis's seed.
-    static func hash(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
+    static func murmurHash64A(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
         let multiplier: UInt64 = 0xC6A4_A793_5BD1_E995
         var hash = 0xADC8_3B19 ^ (UInt64(bytes.count) &* multiplier)
         var position = 0

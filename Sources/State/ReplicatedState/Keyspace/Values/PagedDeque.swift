@@ -45,44 +45,46 @@ struct PagedDeque: Sendable {
 
     @inline(__always)
     private func locate(_ index: Int) -> (page: Int, position: Int) {
-        let behind = index - elementCount(0)
+        let behind = index - elementCount(inPage: 0)
         return behind < 0 ? (0, index) : (1 + behind / PagedDeque.pageSize, behind % PagedDeque.pageSize)
     }
 
     @inline(__always)
-    private func elementCount(_ page: Int) -> Int { pages[page].elements.count }
+    private func elementCount(inPage page: Int) -> Int { pages[page].elements.count }
 
     // MARK: Single elements
 
     mutating func append(_ element: ByteString) {
-        if pages.isEmpty || elementCount(pages.count - 1) == PagedDeque.pageSize { pages.append(Page()) }
-        insertIntoPage(element, pages.count - 1, elementCount(pages.count - 1))
+        if pages.isEmpty || elementCount(inPage: pages.count - 1) == PagedDeque.pageSize {
+            pages.append(Page())
+        }
+        insertIntoPage(element, page: pages.count - 1, at: elementCount(inPage: pages.count - 1))
     }
 
     mutating func prepend(_ element: ByteString) {
-        if pages.isEmpty || elementCount(0) == PagedDeque.pageSize { pages.insert(Page(), at: 0) }
-        insertIntoPage(element, 0, 0)
+        if pages.isEmpty || elementCount(inPage: 0) == PagedDeque.pageSize { pages.insert(Page(), at: 0) }
+        insertIntoPage(element, page: 0, at: 0)
     }
 
     mutating func popFirst() -> ByteString { removeFromPage(0, 0) }
 
     mutating func popLast() -> ByteString {
-        removeFromPage(pages.count - 1, elementCount(pages.count - 1) - 1)
+        removeFromPage(pages.count - 1, elementCount(inPage: pages.count - 1) - 1)
     }
 
     /// Inserts an element before `index` (0 ... count). If its page overflows, elements move from page to page towards the nearer end.
     mutating func insert(_ element: ByteString, at index: Int) {
         if index == count { return append(element) }
         var (page, position) = locate(index)
-        insertIntoPage(element, page, position)
+        insertIntoPage(element, page: page, at: position)
         let isToHead = index < count / 2
-        while elementCount(page) > PagedDeque.pageSize {
+        while elementCount(inPage: page) > PagedDeque.pageSize {
             let extra = removeFromPage(page, isToHead ? 0 : PagedDeque.pageSize)
             page += isToHead ? -1 : 1
             if page < 0 { return prepend(extra) }
             if page == pages.count { return append(extra) }
-            position = isToHead ? elementCount(page) : 0
-            insertIntoPage(extra, page, position)
+            position = isToHead ? elementCount(inPage: page) : 0
+            insertIntoPage(extra, page: page, at: position)
         }
     }
 
@@ -93,14 +95,15 @@ struct PagedDeque: Sendable {
         _ = removeFromPage(page, position)
         while page > 0, page < last {
             let other = isFromHead ? page - 1 : page + 1
-            position = isFromHead ? elementCount(other) - 1 : 0
-            insertIntoPage(pages[other].elements[position], page, isFromHead ? 0 : elementCount(page))
+            position = isFromHead ? elementCount(inPage: other) - 1 : 0
+            insertIntoPage(
+                pages[other].elements[position], page: page, at: isFromHead ? 0 : elementCount(inPage: page))
             _ = removeFromPage(other, position)
             page = other
         }
     }
 
-    private mutating func insertIntoPage(_ element: ByteString, _ page: Int, _ index: Int) {
+    private mutating func insertIntoPage(_ element: ByteString, page: Int, at index: Int) {
         count += 1
         elementBytes += element.count
         pages[page].insert(element, at: index)
@@ -108,7 +111,7 @@ struct PagedDeque: Sendable {
 
     private mutating func removeFromPage(_ page: Int, _ index: Int) -> ByteString {
         let element = pages[page].remove(at: index)
-        if elementCount(page) == 0 { pages.remove(at: page) }
+        if elementCount(inPage: page) == 0 { pages.remove(at: page) }
         count -= 1
         elementBytes -= element.count
         return element
@@ -132,10 +135,10 @@ struct PagedDeque: Sendable {
         var left = range.count
         var whole = 0
         while whole < pages.count, case let page = isAtHead ? whole : pages.count - 1 - whole,
-            elementCount(page) <= left
+            elementCount(inPage: page) <= left
         {
-            left -= elementCount(page)
-            count -= elementCount(page)
+            left -= elementCount(inPage: page)
+            count -= elementCount(inPage: page)
             elementBytes -= pages[page].bytes
             whole += 1
         }

@@ -1,7 +1,7 @@
 // Readers of Redis's compact encodings of small collections (listpack.c, ziplist.c, intset.c, lzf_d.c).
 
 enum RedisCompactEncodings {
-    typealias BadData = DumpPayload.BadData
+    typealias BadData = DumpPayload.MalformedPayload
 
     private static func readUnsigned(_ bytes: [UInt8], _ index: Int, _ width: Int) throws(BadData) -> UInt64 {
         guard index >= 0, index + width <= bytes.count else { throw BadData() }
@@ -33,10 +33,10 @@ enum RedisCompactEncodings {
         var elements: [ByteString] = []
         var position = 6
         while position < bytes.count - 1 {
-            let (element, width) = try listpackElement(bytes, position)
+            let (element, width) = try decodeListpackElement(bytes, at: position)
             elements.append(element)
             // Also skip the length that follows each element for backward traversal, which has 7 bits per byte.
-            position += width + backLengthSize(width)
+            position += width + listpackBackLengthSize(forElementSize: width)
         }
         let count = try readUnsigned(bytes, 4, 2)
         guard position == bytes.count - 1, count == 65_535 || count == UInt64(elements.count) else {
@@ -45,7 +45,7 @@ enum RedisCompactEncodings {
         return elements
     }
 
-    static func backLengthSize(_ count: Int) -> Int {
+    static func listpackBackLengthSize(forElementSize count: Int) -> Int {
         if count <= 127 { return 1 }
         if count < 16_383 { return 2 }
         if count < 2_097_151 { return 3 }
@@ -53,8 +53,8 @@ enum RedisCompactEncodings {
     }
 
     /// Decodes the listpack element at `index`, and returns it with its encoded size.
-    private static func listpackElement(
-        _ bytes: [UInt8], _ index: Int
+    private static func decodeListpackElement(
+        _ bytes: [UInt8], at index: Int
     ) throws(BadData) -> (ByteString, Int) {
         let first = bytes[index]
         switch first {
@@ -94,7 +94,7 @@ enum RedisCompactEncodings {
             // Skip the length of the previous element.
             position += bytes[position] == 0xFE ? 5 : 1
             guard position < bytes.count - 1 else { throw BadData() }
-            let (element, width) = try ziplistElement(bytes, position)
+            let (element, width) = try decodeZiplistElement(bytes, at: position)
             elements.append(element)
             position += width
         }
@@ -105,8 +105,8 @@ enum RedisCompactEncodings {
         return elements
     }
 
-    private static func ziplistElement(
-        _ bytes: [UInt8], _ index: Int
+    private static func decodeZiplistElement(
+        _ bytes: [UInt8], at index: Int
     ) throws(BadData) -> (ByteString, Int) {
         let first = bytes[index]
         switch first {

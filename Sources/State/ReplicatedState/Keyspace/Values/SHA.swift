@@ -1,7 +1,8 @@
 /// The two FIPS 180-4 hashes that Redis's commands expose: SHA-1 for script names, and SHA-256 for passwords.
 enum SHA {
     static func sha1(_ message: [UInt8]) -> [UInt8] {
-        digest(message, [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0]) { h, w in
+        digest(message, initialState: [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0]) {
+            h, w in
             for t in 16..<80 { w.append(rotateRight(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 31)) }
             var (a, b, c, d, e) = (h[0], h[1], h[2], h[3], h[4])
             for t in 0..<80 {
@@ -24,7 +25,7 @@ enum SHA {
     }
 
     static func sha256(_ message: [UInt8]) -> [UInt8] {
-        digest(message, squareRoots) { h, w in
+        digest(message, initialState: squareRoots) { h, w in
             for t in 16..<64 {
                 let early: UInt32 = rotateRight(w[t - 15], 7) ^ rotateRight(w[t - 15], 18) ^ (w[t - 15] >> 3)
                 let late: UInt32 = rotateRight(w[t - 2], 17) ^ rotateRight(w[t - 2], 19) ^ (w[t - 2] >> 10)
@@ -44,7 +45,7 @@ enum SHA {
     /// Pads `message` and hashes it block by block. `compress` receives the state and a block's sixteen words, and returns the
     /// values to add to the state.
     private static func digest(
-        _ message: [UInt8], _ initial: [UInt32], _ compress: ([UInt32], inout [UInt32]) -> [UInt32]
+        _ message: [UInt8], initialState initial: [UInt32], compress: ([UInt32], inout [UInt32]) -> [UInt32]
     ) -> [UInt8] {
         var h = initial
         var bytes = message + [0x80]
@@ -72,14 +73,16 @@ enum SHA {
 
     private static let primes: [Double] = (2...311).filter { (n: Int) in !(2..<n).contains { n % $0 == 0 } }
         .map { Double($0) }
-    private static let squareRoots: [UInt32] = primes.prefix(8).map { fraction($0.squareRoot()) }
+    private static let squareRoots: [UInt32] = primes.prefix(8).map {
+        first32FractionalBits(of: $0.squareRoot())
+    }
     private static let cubeRoots: [UInt32] = primes.map { prime in
         var root = prime
         for _ in 0..<40 { root = (root + root + prime / (root * root)) / 3 }
-        return fraction(root)
+        return first32FractionalBits(of: root)
     }
 
-    private static func fraction(_ root: Double) -> UInt32 {
+    private static func first32FractionalBits(of root: Double) -> UInt32 {
         UInt32(truncatingIfNeeded: UInt64(root * 0x1p32))
     }
 }

@@ -16,7 +16,7 @@ struct ScoreTree: Sendable {
     }
 
     /// The node storage. Nodes are kept in pages, so growing the tree or modifying a copy of it doesn't copy all nodes.
-    private struct Nodes {
+    private struct NodeStorage {
         private var pages: ContiguousArray<ContiguousArray<Node>> = [[Node(score: 0, member: "", size: 0)]]
         private(set) var count = 1
 
@@ -36,7 +36,7 @@ struct ScoreTree: Sendable {
         }
     }
 
-    private var nodes = Nodes()
+    private var nodes = NodeStorage()
     private var root: Int32 = 0
     /// The head of the list of free nodes, which are linked through `left`.
     private var free: Int32 = 0
@@ -85,16 +85,21 @@ struct ScoreTree: Sendable {
 
     /// Visits the members with the given ranks in order. `ranks` must be within 0 ..< count.
     func forEach(in ranks: Range<Int>, _ visit: (Double, ByteString) -> Void) {
-        walk(root, 0, ranks, visit)
+        visitSubtree(root, firstRank: 0, ranks: ranks, visit)
     }
 
-    private func walk(_ node: Int32, _ first: Int, _ ranks: Range<Int>, _ visit: (Double, ByteString) -> Void)
-    {
+    private func visitSubtree(
+        _ node: Int32, firstRank first: Int, ranks: Range<Int>, _ visit: (Double, ByteString) -> Void
+    ) {
         guard node != 0, first < ranks.upperBound else { return }
         let own = first + Int(nodes[Int(nodes[Int(node)].left)].size)
-        if ranks.lowerBound < own { walk(nodes[Int(node)].left, first, ranks, visit) }
+        if ranks.lowerBound < own {
+            visitSubtree(nodes[Int(node)].left, firstRank: first, ranks: ranks, visit)
+        }
         if ranks.contains(own) { visit(nodes[Int(node)].score, nodes[Int(node)].member) }
-        if ranks.upperBound > own + 1 { walk(nodes[Int(node)].right, own + 1, ranks, visit) }
+        if ranks.upperBound > own + 1 {
+            visitSubtree(nodes[Int(node)].right, firstRank: own + 1, ranks: ranks, visit)
+        }
     }
 
     @inline(__always)
@@ -135,7 +140,7 @@ struct ScoreTree: Sendable {
             let child = inserting(new, into: nodes[b].right)
             nodes[b].right = child
         }
-        return balanced(node)
+        return rebalance(node)
     }
 
     private mutating func removing(_ member: ByteString, _ score: Double, from node: Int32) -> Int32 {
@@ -144,12 +149,12 @@ struct ScoreTree: Sendable {
         if ScoreTree.isBefore(score, member, nodes[index].score, nodes[index].member) {
             let child = removing(member, score, from: nodes[index].left)
             nodes[index].left = child
-            return balanced(node)
+            return rebalance(node)
         }
         if ScoreTree.isBefore(nodes[index].score, nodes[index].member, score, member) {
             let child = removing(member, score, from: nodes[index].right)
             nodes[index].right = child
-            return balanced(node)
+            return rebalance(node)
         }
         let left = nodes[index].left
         let right = nodes[index].right
@@ -162,7 +167,7 @@ struct ScoreTree: Sendable {
         let rest = removingMinimum(right, &least)
         nodes[Int(least)].left = left
         nodes[Int(least)].right = rest
-        return balanced(least)
+        return rebalance(least)
     }
 
     private mutating func removingMinimum(_ node: Int32, _ least: inout Int32) -> Int32 {
@@ -172,28 +177,28 @@ struct ScoreTree: Sendable {
         }
         let child = removingMinimum(nodes[Int(node)].left, &least)
         nodes[Int(node)].left = child
-        return balanced(node)
+        return rebalance(node)
     }
 
-    private func weight(_ node: Int32) -> Int32 { nodes[Int(node)].size + 1 }
+    private func subtreeWeight(_ node: Int32) -> Int32 { nodes[Int(node)].size + 1 }
 
-    private mutating func balanced(_ node: Int32) -> Int32 {
+    private mutating func rebalance(_ node: Int32) -> Int32 {
         let index = Int(node)
         let left = nodes[index].left
         let right = nodes[index].right
-        if weight(right) > 3 * weight(left) {
-            if weight(nodes[Int(right)].left) >= 2 * weight(nodes[Int(right)].right) {
+        if subtreeWeight(right) > 3 * subtreeWeight(left) {
+            if subtreeWeight(nodes[Int(right)].left) >= 2 * subtreeWeight(nodes[Int(right)].right) {
                 nodes[index].right = rotateRight(right)
             }
             return rotateLeft(node)
         }
-        if weight(left) > 3 * weight(right) {
-            if weight(nodes[Int(left)].right) >= 2 * weight(nodes[Int(left)].left) {
+        if subtreeWeight(left) > 3 * subtreeWeight(right) {
+            if subtreeWeight(nodes[Int(left)].right) >= 2 * subtreeWeight(nodes[Int(left)].left) {
                 nodes[index].left = rotateLeft(left)
             }
             return rotateRight(node)
         }
-        updateSize(node)
+        updateSubtreeSize(node)
         return node
     }
 
@@ -201,8 +206,8 @@ struct ScoreTree: Sendable {
         let right = nodes[Int(node)].right
         nodes[Int(node)].right = nodes[Int(right)].left
         nodes[Int(right)].left = node
-        updateSize(node)
-        updateSize(right)
+        updateSubtreeSize(node)
+        updateSubtreeSize(right)
         return right
     }
 
@@ -210,12 +215,12 @@ struct ScoreTree: Sendable {
         let left = nodes[Int(node)].left
         nodes[Int(node)].left = nodes[Int(left)].right
         nodes[Int(left)].right = node
-        updateSize(node)
-        updateSize(left)
+        updateSubtreeSize(node)
+        updateSubtreeSize(left)
         return left
     }
 
-    private mutating func updateSize(_ node: Int32) {
+    private mutating func updateSubtreeSize(_ node: Int32) {
         let index = Int(node)
         nodes[index].size = nodes[Int(nodes[index].left)].size + nodes[Int(nodes[index].right)].size + 1
     }

@@ -12,7 +12,7 @@ struct SeededHash: Sendable {
     }
 
     func hash(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
-        var state = State(k0: k0, k1: k1)
+        var state = SipHashState(k0: k0, k1: k1)
         var index = 0
         while index &+ 8 <= bytes.count {
             state.absorb(bytes.loadUnaligned(fromByteOffset: index, as: UInt64.self).littleEndian)
@@ -29,7 +29,7 @@ struct SeededHash: Sendable {
         return state.finish()
     }
 
-    private struct State {
+    private struct SipHashState {
         var v0, v1, v2, v3: UInt64
 
         @inline(__always)
@@ -43,21 +43,21 @@ struct SeededHash: Sendable {
         @inline(__always)
         mutating func absorb(_ word: UInt64) {
             v3 ^= word
-            round()
+            performSipRound()
             v0 ^= word
         }
 
         @inline(__always)
         mutating func finish() -> UInt64 {
             v2 ^= 0xff
-            round()
-            round()
-            round()
+            performSipRound()
+            performSipRound()
+            performSipRound()
             return v0 ^ v1 ^ v2 ^ v3
         }
 
         @inline(__always)
-        private mutating func round() {
+        private mutating func performSipRound() {
             v0 = v0 &+ v1
             v1 = (v1 &<< 13 | v1 &>> 51) ^ v0
             v0 = v0 &<< 32 | v0 &>> 32
@@ -73,7 +73,7 @@ struct SeededHash: Sendable {
 }
 
 /// A SplitMix64 generator. The same seed gives the same numbers, which makes commands that use randomness deterministic.
-package struct CommandRandom: Sendable {
+package struct CommandRandomGenerator: Sendable {
     var state: UInt64
 
     package init(seed: UInt64) { state = seed }
@@ -86,7 +86,7 @@ package struct CommandRandom: Sendable {
     }
 
     /// Returns a random integer in 0 ..< limit. `limit` must be positive.
-    mutating func nextInt(_ limit: Int) -> Int {
+    mutating func nextInt(below limit: Int) -> Int {
         Int(truncatingIfNeeded: next().multipliedFullWidth(by: UInt64(limit)).high)
     }
 }

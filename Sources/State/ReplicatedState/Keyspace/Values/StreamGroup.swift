@@ -15,7 +15,7 @@
 
 /// A stream's consumer group. Its records are changed only through `StreamObject.apply`.
 final class StreamGroup {
-    struct Position {
+    struct ReadPosition {
         var id: EntryID
         /// The number of entries added to the stream up to `id`, or `unknown`.
         var read: Int64
@@ -36,18 +36,18 @@ final class StreamGroup {
     struct Consumer {
         /// When the consumer was last active, or nil if it has no record and is known only from its pending entries.
         fileprivate(set) var seen: Int64?
-        fileprivate(set) var pending = EntryIDs()
+        fileprivate(set) var pending = SortedEntryIDSet()
     }
 
     let name: ByteString
     /// The group's start positions, lowest first. Concurrent commands on different replicas can leave several.
-    private(set) var starts: [Position] = []
-    private(set) var progress: Position?
+    private(set) var starts: [ReadPosition] = []
+    private(set) var progress: ReadPosition?
     private(set) var consumers: [ByteString: Consumer] = [:]
     private(set) var deliveries: [EntryID: Delivery] = [:]
     private(set) var done: [EntryID: UInt64] = [:]
     /// The IDs of the entries that are delivered but not yet acknowledged.
-    private(set) var pending = EntryIDs()
+    private(set) var pending = SortedEntryIDSet()
     private var consumerBytes = 0
 
     /// `searchFrom` and `highestRecorded` bound the search for undelivered entries. No entry below `searchFrom` is undelivered,
@@ -76,9 +76,9 @@ final class StreamGroup {
     var start: EntryID { starts.first?.id ?? .greatest }
 
     /// The last-delivered position, as XINFO reports it.
-    var position: Position {
+    var position: ReadPosition {
         if let progress, progress.id > start { return progress }
-        return starts.first ?? Position(id: .greatest, read: Position.unknown)
+        return starts.first ?? ReadPosition(id: .greatest, read: ReadPosition.unknown)
     }
 
     var footprint: Int {
@@ -105,7 +105,7 @@ final class StreamGroup {
     }
 
     /// Returns all records of the group or, if `removing` is true, the records that remove them.
-    func records(removing: Bool = false) -> [ConsumerGroupRecord] {
+    func records(asRemovals removing: Bool = false) -> [ConsumerGroupRecord] {
         var all: [ConsumerGroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
         if let progress { all.append(.progress(removing ? nil : progress)) }
         for (name, consumer) in sortedConsumers where consumer.seen != nil {
@@ -124,26 +124,26 @@ final class StreamGroup {
             if id < start { searchFrom = .least }
             starts.removeAll { $0.id == id }
             guard let read else { return }
-            starts.insert(Position(id: id, read: read), at: starts.count { $0.id < id })
+            starts.insert(ReadPosition(id: id, read: read), at: starts.count { $0.id < id })
         case .progress(let position): progress = position
-        case .consumer(let name, let seen): update(name) { $0.seen = seen }
-        case .delivery(let id, let delivery): update(id) { deliveries[id] = delivery }
-        case .done(let id, let fingerprint): update(id) { done[id] = fingerprint }
+        case .consumer(let name, let seen): updateConsumer(name) { $0.seen = seen }
+        case .delivery(let id, let delivery): updateEntryRecords(id) { deliveries[id] = delivery }
+        case .done(let id, let fingerprint): updateEntryRecords(id) { done[id] = fingerprint }
         }
     }
 
     /// Runs `body`, which changes the records of entry `id`, and then updates the pending lists to match.
-    private func update(_ id: EntryID, _ body: () -> Void) {
+    private func updateEntryRecords(_ id: EntryID, _ body: () -> Void) {
         let before = delivery(of: id)?.consumer
         body()
         highestRecorded = max(highestRecorded, id)
         let after = delivery(of: id)?.consumer
         guard before != after else { return }
-        if let before { update(before) { $0.pending.remove(id) } } else { pending.insert(id) }
-        if let after { update(after) { $0.pending.insert(id) } } else { pending.remove(id) }
+        if let before { updateConsumer(before) { $0.pending.remove(id) } } else { pending.insert(id) }
+        if let after { updateConsumer(after) { $0.pending.insert(id) } } else { pending.remove(id) }
     }
 
-    private func update(_ name: ByteString, _ body: (inout Consumer) -> Void) {
+    private func updateConsumer(_ name: ByteString, _ body: (inout Consumer) -> Void) {
         let count = consumers.count
         // Remove the consumer from the dictionary first, to avoid a copy-on-write copy of its pending list.
         var consumer = consumers.removeValue(forKey: name) ?? Consumer()
@@ -154,7 +154,7 @@ final class StreamGroup {
 }
 
 /// A sorted set of stream entry IDs.
-struct EntryIDs {
+struct SortedEntryIDSet {
     private var tree = ScoreTree()
 
     var count: Int { tree.count }
@@ -196,17 +196,17 @@ extension StreamObject {
         return (first..<unrecorded).count { group.needsDelivery(self[$0]) } + count - unrecorded
     }
 
-    /// Returns the number of entries added to the stream up to `id`, or `Position.unknown` if that can't be determined.
-    func countAdded(through id: EntryID) -> Int64 {
+    /// Returns the number of entries added to the stream up to `id`, or `ReadPosition.unknown` if that can't be determined.
+    func entriesAddedCount(through id: EntryID) -> Int64 {
         if totalAddedCount == 0 || id == last || count == 0 && id < last { return totalAddedCount }
         guard id < last, highestDeleted == .least || highestDeleted < self[0].id, id <= self[0].id else {
-            return StreamGroup.Position.unknown
+            return StreamGroup.ReadPosition.unknown
         }
         return removed &+ (id == self[0].id ? 1 : 0)
     }
 
     /// Returns whether XDEL may have left a gap at or after `id`.
-    func hasGap(from id: EntryID) -> Bool {
+    func mayHaveDeletedEntries(from id: EntryID) -> Bool {
         count > 0 && highestDeleted != .least && highestDeleted >= max(id, self[0].id)
     }
 
@@ -214,8 +214,9 @@ extension StreamObject {
     func lag(of group: StreamGroup) -> Int64? {
         guard totalAddedCount != 0 else { return 0 }
         let position = group.position
-        let isCounted = position.read != StreamGroup.Position.unknown && !hasGap(from: position.id)
-        let read = isCounted ? position.read : countAdded(through: position.id)
-        return read == StreamGroup.Position.unknown ? nil : totalAddedCount &- read
+        let isCounted =
+            position.read != StreamGroup.ReadPosition.unknown && !mayHaveDeletedEntries(from: position.id)
+        let read = isCounted ? position.read : entriesAddedCount(through: position.id)
+        return read == StreamGroup.ReadPosition.unknown ? nil : totalAddedCount &- read
     }
 }

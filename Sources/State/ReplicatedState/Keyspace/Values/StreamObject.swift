@@ -118,7 +118,7 @@ final class StreamObject {
     func contains(_ id: EntryID) -> Bool { entry(id) != nil }
 
     /// Adds an entry, or replaces the one of the same id.
-    func set(_ id: EntryID, _ words: [ByteString]) {
+    func setEntry(_ id: EntryID, fieldsAndValues words: [ByteString]) {
         let entry = Entry(id: id, words: words)
         let position = start + self.position(of: id)
         if position < entries.count, entries[position].id == id {
@@ -165,11 +165,13 @@ final class StreamObject {
 
     // MARK: Consumer groups
 
-    func group(_ name: ByteString) -> StreamGroup? { groups[name].flatMap { $0.exists ? $0 : nil } }
+    func consumerGroup(named name: ByteString) -> StreamGroup? {
+        groups[name].flatMap { $0.exists ? $0 : nil }
+    }
 
     var sortedGroups: [StreamGroup] { groups.values.sorted { $0.name < $1.name } }
 
-    func apply(_ record: ConsumerGroupRecord, to name: ByteString) {
+    func apply(_ record: ConsumerGroupRecord, toGroup name: ByteString) {
         let known = groups[name]
         let group = known ?? StreamGroup(name: name)
         footprint -= known?.footprint ?? 0
@@ -191,39 +193,41 @@ final class StreamObject {
     func removalCountersMutation(of key: ByteString) -> Mutation {
         var writer = CompactWriter()
         writer.writeEntryID(highestDeleted)
-        writer.signed(removed)
+        writer.writeSignedVarint(removed)
         return .setEntry(key, id: StreamObject.removalsName, ByteString(writer.bytes))
     }
 
     func loadRemovalCounters(_ value: ByteString?) {
         var reader = CompactReader(value?.bytes ?? [])
         highestDeleted = (try? reader.readEntryID()) ?? .least
-        removed = (try? reader.signed()) ?? 0
+        removed = (try? reader.readSignedVarint()) ?? 0
     }
 
     /// Returns the mutations that recreate the stream, except for its entries.
     func metadataMutations(of key: ByteString) -> [Mutation] {
         var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
         if removed != 0 || highestDeleted != .least { all.append(removalCountersMutation(of: key)) }
-        for group in sortedGroups { all += group.records().map { $0.mutation(of: key, group.name) } }
+        for group in sortedGroups {
+            all += group.records().map { $0.asMutation(streamKey: key, groupName: group.name) }
+        }
         return all
     }
 }
 
 /// Encodes an entry's fields and values as a single byte string, as used in mutations and by replicas.
 enum StreamEntryCoding {
-    static func packed(_ words: [ByteString]) -> ByteString {
+    static func encodeFields(_ words: [ByteString]) -> ByteString {
         var writer = CompactWriter()
-        for word in words { writer.string(word) }
+        for word in words { writer.writeString(word) }
         return ByteString(writer.bytes)
     }
 
     /// Decodes an entry's fields and values. Returns nil if the bytes are malformed.
-    static func unpacked(_ value: ByteString) -> [ByteString]? {
+    static func decodeFields(_ value: ByteString) -> [ByteString]? {
         var reader = CompactReader(value.bytes)
         var words: [ByteString] = []
         while reader.remaining > 0 {
-            guard let word = try? reader.string() else { return nil }
+            guard let word = try? reader.readString() else { return nil }
             words.append(word)
         }
         return words.isEmpty || words.count % 2 == 1 ? nil : words

@@ -76,11 +76,12 @@ enum Value {
         switch self {
         case .integer: 0
         case .text(let text), .raw(let text): text.allocatedBytes
-        case .list(let list): Footprint.collection &+ list.ring.elementBytes &+ list.ring.count &* 44
+        case .list(let list): MemoryFootprint.collection &+ list.ring.elementBytes &+ list.ring.count &* 44
         case .hash(let hash):
-            Footprint.collection &+ hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 80
-        case .set(let set): Footprint.collection &+ set.footprint
-        case .sorted(let sorted): 2 &* Footprint.collection &+ sorted.table.keyBytes &+ sorted.count &* 96
+            MemoryFootprint.collection &+ hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 80
+        case .set(let set): MemoryFootprint.collection &+ set.footprint
+        case .sorted(let sorted):
+            2 &* MemoryFootprint.collection &+ sorted.table.keyBytes &+ sorted.count &* 96
         case .stream(let stream): stream.footprint
         }
     }
@@ -163,7 +164,7 @@ final class HashObject {
         return true
     }
 
-    func rehashStep() { table.rehashStep(16) }
+    func advanceRehash() { table.rehashStep(16) }
 }
 
 final class SetObject {
@@ -184,14 +185,14 @@ final class SetObject {
 
     func contains(_ member: ByteString) -> Bool {
         guard let integers else { return table.index(of: member) != nil }
-        return member.integer.map { SetObject.find($0, in: integers).found } ?? false
+        return member.integer.map { SetObject.binarySearch($0, in: integers).found } ?? false
     }
 
     /// Adds a member. Returns false if it was already in the set.
     func add(_ member: ByteString, limits: KeyspaceSettings) -> Bool {
         if let integers {
             if let number = member.integer {
-                let (position, found) = SetObject.find(number, in: integers)
+                let (position, found) = SetObject.binarySearch(number, in: integers)
                 if found { return false }
                 self.integers!.insert(number, at: position)
                 if integers.count + 1 > limits.setIntsetEntries { convertToHashTable() }
@@ -207,7 +208,7 @@ final class SetObject {
     func remove(_ member: ByteString) -> Bool {
         if let integers {
             guard let number = member.integer else { return false }
-            let (position, found) = SetObject.find(number, in: integers)
+            let (position, found) = SetObject.binarySearch(number, in: integers)
             if found { self.integers!.remove(at: position) }
             return found
         }
@@ -240,7 +241,9 @@ final class SetObject {
         integers = nil
     }
 
-    private static func find(_ number: Int64, in integers: ContiguousArray<Int64>) -> (Int, found: Bool) {
+    private static func binarySearch(_ number: Int64, in integers: ContiguousArray<Int64>) -> (
+        Int, found: Bool
+    ) {
         var low = 0
         var high = integers.count
         while low < high {
@@ -312,7 +315,7 @@ final class SortedSetObject {
         return true
     }
 
-    func rehashStep() { table.rehashStep(16) }
+    func advanceRehash() { table.rehashStep(16) }
 }
 
 /// The settings of value encodings and limits that CONFIG SET can change.
@@ -356,9 +359,9 @@ package struct KeyspaceSettings: Sendable {
 
 extension ByteString {
     /// The integer that these bytes spell in canonical decimal form, or nil.
-    var integer: Int64? { withUnsafeBytes { DecimalText.integer($0) } }
+    var integer: Int64? { withUnsafeBytes { DecimalText.parseInteger($0) } }
     /// The bytes parsed as a floating-point score, or nil if they aren't one.
-    var double: Double? { withUnsafeBytes { DecimalText.double($0) } }
+    var double: Double? { withUnsafeBytes { DecimalText.parseDouble($0) } }
     /// The bytes decoded as UTF-8 for display. Invalid sequences are replaced.
     var text: String { withUnsafeBytes { String(decoding: $0, as: UTF8.self) } }
 

@@ -5,13 +5,13 @@ import Testing
 
 @Suite("Strings that are absorbed during a turn") struct AbsorbTests {
     /// A turn's changes, mostly plain strings, among few keys.
-    private static func turn(_ dice: inout CommandRandom) -> [Mutation] {
-        (0..<dice.nextInt(24)).map { _ in
-            let key = ByteString("key\(dice.nextInt(6))")
-            let value = ByteString(String(repeating: "v", count: dice.nextInt(200)))
-            return switch dice.nextInt(10) {
+    private static func turn(_ dice: inout CommandRandomGenerator) -> [Mutation] {
+        (0..<dice.nextInt(below: 24)).map { _ in
+            let key = ByteString("key\(dice.nextInt(below: 6))")
+            let value = ByteString(String(repeating: "v", count: dice.nextInt(below: 200)))
+            return switch dice.nextInt(below: 10) {
             case 0: .delete(key)
-            case 1: .setExpiry(key, WallTime(milliseconds: Int64(2_000_000 + dice.nextInt(9))))
+            case 1: .setExpiry(key, WallTime(milliseconds: Int64(2_000_000 + dice.nextInt(below: 9))))
             case 2: .deleteAll
             default: .setString(key, value)
             }
@@ -22,7 +22,7 @@ import Testing
         "absorbing strings early gives the same delta as committing them at the end of the turn",
         arguments: 1...20 as ClosedRange<UInt64>)
     func makeTheSameDelta(seed: UInt64) throws {
-        var dice = CommandRandom(seed: seed)
+        var dice = CommandRandomGenerator(seed: seed)
         var (early, late) = (ModelReplica(1), ModelReplica(1))
         var other = ModelReplica(2)
         for _ in 0..<60 {
@@ -30,12 +30,12 @@ import Testing
             var waiting: [Mutation] = []
             for change in changes {
                 waiting.append(change)
-                if dice.nextInt(3) == 0 { early.store.stagePlainStrings(&waiting, at: early.time) }
+                if dice.nextInt(below: 3) == 0 { early.store.stagePlainStrings(&waiting, at: early.time) }
             }
             let isSeen = early.store.version == late.store.version
             #expect(isSeen, "what is absorbed is unseen until the commit")
-            let isAny = early.store.commit(waiting[...], at: early.time)
-            let isAnyLate = late.store.commit(changes[...], at: late.time)
+            let isAny = early.store.commitMutations(waiting[...], at: early.time)
+            let isAnyLate = late.store.commitMutations(changes[...], at: late.time)
             #expect(isAny == isAnyLate)
             #expect(early.store.committed == late.store.committed)
             #expect(early.store.version == late.store.version)
@@ -52,7 +52,7 @@ import Testing
         var waiting: [Mutation] = (0..<3).map { .setString(ByteString("key\($0)"), value) }
         replica.store.stagePlainStrings(&waiting, at: replica.time)
         #expect(waiting.map(\.key) == ["key1", "key2"])
-        let isAny = replica.store.commit(waiting[...], at: replica.time)
+        let isAny = replica.store.commitMutations(waiting[...], at: replica.time)
         #expect(isAny && replica.store.keyCount == 3)
     }
 

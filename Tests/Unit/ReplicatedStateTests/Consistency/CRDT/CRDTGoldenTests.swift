@@ -322,9 +322,12 @@ struct CRDTGoldenTests {
         group.advance(200)
         group.run(1, .expire("k"))
         group.advance(59_999)
-        #expect(group.replicas[1].store.deleteExpired(at: ModelReplica.time(group.replicas[1].now)) == nil)
+        #expect(
+            group.replicas[1].store.deleteOverdueExpiredKeys(at: ModelReplica.time(group.replicas[1].now))
+                == nil)
         group.advance(1)
-        let delta = group.replicas[1].store.deleteExpired(at: ModelReplica.time(group.replicas[1].now))
+        let delta = group.replicas[1].store.deleteOverdueExpiredKeys(
+            at: ModelReplica.time(group.replicas[1].now))
         group.deltas[1].append(try #require(delta))
         try group.sync()
         expectBoth(nil) { $0.string("k") }

@@ -76,7 +76,7 @@ struct GossipRefusalTests {
 
     @Test("a replica of another group, or of no group, is refused")
     func group() {
-        let groups = [1, 1, 2].map { StateGroup([UInt8](repeating: $0, count: 16)) }
+        let groups = [1, 1, 2].map { StateGroupID([UInt8](repeating: $0, count: 16)) }
         for other in [groups[2], nil] {
             var network = ModelNetwork(3, groups: [groups[0], groups[1], other])
             network.deliver()

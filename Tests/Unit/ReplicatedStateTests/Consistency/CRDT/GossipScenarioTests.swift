@@ -12,7 +12,7 @@ private struct GossipScenario {
     var numbers: SeededNumbers
     var commands: RandomCommands
     /// The contents of each replica's disk.
-    var disks: [StateImport] = []
+    var disks: [StateStreamDecoder] = []
     /// Writes that some replica holds, so that they must never be lost.
     var expected: Set<ByteString> = []
     var writes = 0
@@ -77,8 +77,8 @@ private struct GossipScenario {
         for index in 0..<4 {
             let store = network.replicas[index].store
             for name in store.replicas.names
-            where departed.contains(name.hash) && store.counter(of: name) == 0 {
-                network.replicas[index].store.removeReplica(name.hash)
+            where departed.contains(name.hash) && store.lastSeenCounter(of: name) == 0 {
+                network.replicas[index].store.removeReplica(withHash: name.hash)
             }
         }
     }
@@ -104,7 +104,7 @@ private struct GossipScenario {
         }
         guard !refused.isEmpty else { return }
         for hash in departed.sorted() {
-            for index in 0..<4 { network.replicas[index].store.removeReplica(hash) }
+            for index in 0..<4 { network.replicas[index].store.removeReplica(withHash: hash) }
         }
         settle(seconds: 60)
     }
@@ -170,7 +170,9 @@ private struct GossipScenario {
         newcomers += 1
         network.replace(index, ModelReplica(1_000 + newcomers))
         disks[index] = try network.snapshot(index)
-        for other in 0..<4 where other != index { network.replicas[other].store.removeReplica(left) }
+        for other in 0..<4 where other != index {
+            network.replicas[other].store.removeReplica(withHash: left)
+        }
         forgetLost()
     }
 
@@ -201,12 +203,12 @@ private struct GossipScenario {
 extension ModelReplica {
     /// The replica that `mesh state import --anew` makes of this one, after its first start.
     fileprivate func reimported(as name: [UInt8]) throws -> ModelReplica {
-        let group: StateGroup = try #require(StateGroup(name))
-        let contents = StateContents(
-            showing: store.visibleContents(), group: group, as: name, at: time, seed: 5)
+        let group: StateGroupID = try #require(StateGroupID(name))
+        let contents = StateLogContents(
+            showing: store.mutationsForVisibleContents(), group: group, as: name, at: time, seed: 5)
         var replica = ModelReplica(ReplicaID(naming: name, epoch: 2).hash, epoch: 2)
         for record in contents.records where record.type == StateReplica.RecordType.delta {
-            replica.keyspace.apply(try replica.store.join(encoded: record.payload, at: time))
+            replica.keyspace.apply(try replica.store.joinDelta(encoded: record.payload, at: time))
         }
         replica.store.finishRestoring()
         return replica

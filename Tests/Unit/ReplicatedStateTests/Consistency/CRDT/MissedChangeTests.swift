@@ -24,7 +24,7 @@ struct MissedChangeTests {
         network.write(0, .setString("shared", "v"), .addToString("sum", 1))
         network.write(1, .setString("deleted", "v"))
         network.pass(seconds: 4)
-        let disk: StateImport = try network.snapshot(1)
+        let disk: StateStreamDecoder = try network.snapshot(1)
         network.parts = [0, 1, 1, 0]
         network.pass(seconds: 4)
         network.write(1, late)
@@ -61,9 +61,9 @@ struct MissedChangeTests {
     func newcomer() throws {
         let network: ModelNetwork = try history(.retired, late: [.setString("late", "v")])
         var store: ReplicatedStore = ModelReplica(9).store
-        _ = try store.merge(try network.snapshot(0), at: network.replicas[0].time)
+        _ = try store.mergeImport(try network.snapshot(0), at: network.replicas[0].time)
         #expect(store.hasAllChanges(of: Self.origin) && store.unacknowledgedSeals.isEmpty)
-        #expect(store.counter(of: store.replica) == 0)
+        #expect(store.lastSeenCounter(of: store.replica) == 0)
     }
 
     @Test("a deletion that a seal missed reaches all replicas", arguments: Memory.allCases)
@@ -119,13 +119,14 @@ struct MissedChangeTests {
     func snapshot(agreed: UInt64) throws {
         var network: ModelNetwork = try history(.sealed, late: [.setString("late", "v")])
         let index: Int = try #require(network.replicas[2].store.replicas.position(of: Self.origin))
-        let time: HybridTime = network.replicas[0].store.lastSeal
+        let time: HybridTimestamp = network.replicas[0].store.lastSeal
         network.replicas[2].store.standings[index] = .sealed(by: LocalDot(0, 1), at: agreed, time: time)
         try network.restart(2)
         let store: ReplicatedStore = network.replicas[2].store
         let restored: Int = try #require(store.replicas.position(of: Self.origin))
-        #expect(store.standings[restored].agreedEnd(seen: store.seen[restored])?.counter == agreed)
-        let digest = GossipMessage.digest(network.gossips[2].digest(store))
+        #expect(
+            store.standings[restored].sealedLastCounter(seenCounter: store.seen[restored])?.counter == agreed)
+        let digest = GossipMessage.digest(network.gossips[2].makeDigest(of: store))
         #expect(try GossipMessage(encoded: digest.encoded()) == digest)
     }
 
@@ -145,7 +146,7 @@ struct MissedChangeTests {
         network.pass(seconds: 3)
         network.write(1, .setString("deleted", "v"))
         network.deliver()
-        let disk: StateImport = try network.snapshot(0)
+        let disk: StateStreamDecoder = try network.snapshot(0)
         network.write(1, .delete("deleted"))
         try network.restart(1)
         network.replicas[1].store.retiredMaximum = 1

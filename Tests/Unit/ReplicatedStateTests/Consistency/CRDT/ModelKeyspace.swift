@@ -229,14 +229,15 @@ struct ModelReplica {
 
     mutating func run(_ mutations: [Mutation]) -> Delta? {
         keyspace.apply(mutations)
-        let delta = store.commit(mutations[...], at: time) ? try? Delta(encoded: store.committed) : nil
+        let delta =
+            store.commitMutations(mutations[...], at: time) ? try? Delta(encoded: store.committed) : nil
         keyspace.apply(store.corrections)
         store.corrections = []
         return delta
     }
 
     mutating func join(_ delta: Delta) throws {
-        keyspace.apply(try store.join(delta, at: ModelReplica.time(now)))
+        keyspace.apply(try store.joinDelta(delta, at: ModelReplica.time(now)))
         store.joined = []
     }
 }
@@ -272,7 +273,8 @@ struct ModelGroup {
         }
         for to in replicas.indices {
             for from in replicas.indices where from != to {
-                replicas[to].store.observe(replicas[from].store.version, of: replicas[from].store.replica)
+                replicas[to].store.recordPeerVersion(
+                    replicas[from].store.version, of: replicas[from].store.replica)
             }
         }
         advance()

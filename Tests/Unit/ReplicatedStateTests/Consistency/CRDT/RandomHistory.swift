@@ -165,7 +165,7 @@ struct RandomHistory {
         let to = numbers.below(group.replicas.count)
         guard from != to else { return }
         let other = group.replicas[from].store
-        group.replicas[to].store.observe(other.version, of: other.replica)
+        group.replicas[to].store.recordPeerVersion(other.version, of: other.replica)
         check(to)
     }
 

@@ -7,19 +7,19 @@ import Testing
 struct RenewedStateTests {
     private static let name = [UInt8](repeating: 9, count: 16)
 
-    private func contents(_ store: ReplicatedStore) throws -> StateContents {
-        var contents = StateContents(group: try #require(StateGroup([UInt8](repeating: 7, count: 16))))
-        var export = StateExport(store)
-        while let chunk = export.next(20) { contents.chunks.append(chunk) }
+    private func contents(_ store: ReplicatedStore) throws -> StateLogContents {
+        var contents = StateLogContents(group: try #require(StateGroupID([UInt8](repeating: 7, count: 16))))
+        var export = StateStreamEncoder(store)
+        while let chunk = export.nextChunk(maximumSize: 20) { contents.chunks.append(chunk) }
         return contents
     }
 
     /// As it is after its first start.
-    private func replica(_ contents: StateContents, at now: Now) throws -> ModelReplica {
+    private func replica(_ contents: StateLogContents, at now: Now) throws -> ModelReplica {
         let name = ReplicaID(naming: RenewedStateTests.name, epoch: 2)
         var replica = ModelReplica(name.hash, epoch: name.epoch)
         for record in contents.records where record.type == StateReplica.RecordType.delta {
-            replica.keyspace.apply(try replica.store.join(encoded: record.payload, at: now))
+            replica.keyspace.apply(try replica.store.joinDelta(encoded: record.payload, at: now))
         }
         replica.store.finishRestoring()
         return replica
@@ -37,7 +37,7 @@ struct RenewedStateTests {
         for round in 0..<40 {
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[0].store.removeReplica(left)
+            network.replicas[0].store.removeReplica(withHash: left)
             network.tick()
             network.write(3, .setString("x", ByteString("\(round)")))
             for _ in 0..<5 { network.tick() }
@@ -50,12 +50,12 @@ struct RenewedStateTests {
         #expect(network.refusals.contains(.join(.gone(old.store.replica))))
         #expect(network.replicas[0].keyspace.string("own") == nil)
 
-        let shown = network.replicas[3].store.visibleContents()
+        let shown = network.replicas[3].store.mutationsForVisibleContents()
         let renewed = try contents(network.replicas[3].store).reimported(
-            as: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
+            asReplica: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
         network.refusals = []
         network.replace(3, try replica(renewed, at: network.replicas[3].time))
-        #expect(network.replicas[3].store.visibleContents() == shown)
+        #expect(network.replicas[3].store.mutationsForVisibleContents() == shown)
         for _ in 0..<8 { network.tick() }
         let isConverged = network.isConverged
         #expect(isConverged && network.refusals == [])
@@ -84,14 +84,14 @@ struct RenewedStateTests {
         network.write(
             1, .setString("own", "kept"), .addToString("n", 1), .insertElements("t", index: 0, ["u"]))
         let left = network.replicas[1].store
-        network.replicas[0].store.removeReplica(left.replica.hash)
+        network.replicas[0].store.removeReplica(withHash: left.replica.hash)
         for _ in 0..<6 { network.tick() }
         network.write(0, .setString("s", "new"), .addToString("n", 5))
         network.deliver()
         if !hasTheirLog { for index in [0, 2] { try network.restart(index) } }
 
         let renewed = try contents(left).reimported(
-            as: RenewedStateTests.name, at: network.replicas[0].time, seed: 5)
+            asReplica: RenewedStateTests.name, at: network.replicas[0].time, seed: 5)
         network.refusals = []
         network.parts = [0, 0, 0]
         network.replace(1, try replica(renewed, at: network.replicas[0].time))
@@ -119,8 +119,8 @@ struct RenewedStateTests {
         _ = source.run([.setString("k", "v"), .setString("l", "w")])
         var broken = try contents(source.store)
         broken.chunks.removeLast()
-        #expect(throws: StateUnreadable.self) {
-            try broken.reimported(as: RenewedStateTests.name, at: source.time, seed: 1)
+        #expect(throws: UnreadableStateError.self) {
+            try broken.reimported(asReplica: RenewedStateTests.name, at: source.time, seed: 1)
         }
     }
 }

@@ -75,7 +75,7 @@ struct SealTests {
         for _ in 0..<10 { network.tick() }
         #expect(network.isConverged)
         for replica in network.replicas {
-            #expect(replica.store.visibleContents() == [.setField("h", field: "lost", "2")])
+            #expect(replica.store.mutationsForVisibleContents() == [.setField("h", field: "lost", "2")])
         }
     }
 
@@ -100,7 +100,8 @@ struct SealTests {
         for _ in 0..<3 { network.tick() }
         #expect(network.isConverged)
         for replica in network.replicas {
-            #expect(replica.store.visibleContents() == ["a", "b", "c"].map { .addMember("s", $0) })
+            #expect(
+                replica.store.mutationsForVisibleContents() == ["a", "b", "c"].map { .addMember("s", $0) })
         }
     }
 
@@ -114,7 +115,7 @@ struct SealTests {
             for _ in 0..<3 { network.tick() }
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[round % 3].store.removeReplica(left)
+            network.replicas[round % 3].store.removeReplica(withHash: left)
         }
         network.lost = 0
         for _ in 0..<40 { network.tick() }
@@ -144,7 +145,7 @@ struct SealTests {
         for round in 0..<40 {
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))
-            network.replicas[0].store.removeReplica(left)
+            network.replicas[0].store.removeReplica(withHash: left)
             network.tick()
             network.write(3, .setString("x", ByteString("\(round)")))
             for _ in 0..<5 { network.tick() }
@@ -174,7 +175,7 @@ struct SealTests {
         let left = network.replicas[2].store.replica
         network.handle(0, .peerDown(ModelNetwork.id(2)))
         network.handle(1, .peerDown(ModelNetwork.id(2)))
-        network.replicas[0].store.removeReplica(left.hash)
+        network.replicas[0].store.removeReplica(withHash: left.hash)
         for _ in 0..<5 { network.tick() }
         #expect(network.replicas[0].store.departedReplicas.map(\.replica) == [left])
         network.parts = [0, 0, 1]

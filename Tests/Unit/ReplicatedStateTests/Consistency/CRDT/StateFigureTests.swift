@@ -33,7 +33,7 @@ private struct Churn {
         if number % 2 == 0 {
             let name = network.replicas[3].store.replica
             network.replace(3, ModelReplica(UInt64(1_000 + number)))
-            network.replicas[number % 3].store.removeReplica(name.hash)
+            network.replicas[number % 3].store.removeReplica(withHash: name.hash)
         } else {
             try network.restart(number / 2 % 3)
         }
@@ -57,9 +57,9 @@ private struct Churn {
 
     /// The size of a store's snapshot beyond the key and the members themselves, in bytes.
     func metadata(_ index: Int) -> (bytes: Int, members: Int) {
-        var export = StateExport(network.replicas[index].store)
+        var export = StateStreamEncoder(network.replicas[index].store)
         var bytes = 0
-        while let piece = export.next(1 << 20) { bytes += piece.count }
+        while let piece = export.nextChunk(maximumSize: 1 << 20) { bytes += piece.count }
         let members = network.replicas[index].store.entries[Churn.key]?.contents.members
         let payload = (members?.names ?? []).reduce(Churn.key.count) { $0 + $1.count }
         return (bytes - payload, members?.cells.count ?? 0)

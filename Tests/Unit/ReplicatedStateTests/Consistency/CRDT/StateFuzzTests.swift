@@ -10,25 +10,25 @@ struct StateFuzzTests {
         var history = RandomHistory(seed: seed, .everything)
         history.settles = false
         try history.run(steps: 120)
-        var export = StateExport(history.beforeSync[0].store)
+        var export = StateStreamEncoder(history.beforeSync[0].store)
         var bytes: [UInt8] = []
-        while let piece = export.next(1_000) { bytes += piece }
+        while let piece = export.nextChunk(maximumSize: 1_000) { bytes += piece }
         var numbers = SeededNumbers(state: seed)
         var refused = 0
         var merged = 0
         for _ in 0..<1_500 {
             var other = history.beforeSync[1]
             do {
-                var state = StateImport()
+                var state = StateStreamDecoder()
                 try state.append(numbers.below(3) == 0 ? numbers.mutated(bytes) : changed(bytes, &numbers))
                 guard state.isComplete else { continue }
-                _ = try other.store.merge(state, at: ModelReplica.time(other.now))
+                _ = try other.store.mergeImport(state, at: ModelReplica.time(other.now))
                 merged += 1
                 // The store still works on its contents.
-                _ = other.store.visibleContents()
-                _ = other.store.commit([.deleteAll], at: ModelReplica.time(other.now))
+                _ = other.store.mutationsForVisibleContents()
+                _ = other.store.commitMutations([.deleteAll], at: ModelReplica.time(other.now))
                 other.store.collectGarbage()
-                _ = StateRangeHashes(other.store).hash(of: .whole)
+                _ = KeyRangeHashIndex(other.store).hash(of: .whole)
             } catch { refused += 1 }
         }
         #expect(refused > 100)
@@ -76,17 +76,18 @@ struct StateFuzzTests {
         var version = VersionVector()
         version[replica] = 12
         let digest = GossipMessage.Digest(
-            group: StateGroup([UInt8](repeating: 5, count: 16)), replica: replica, version: version,
-            wantsAnswer: true, number: 4, birth: HybridTime(raw: 1 << 40), lastSeal: HybridTime(raw: 9),
+            group: StateGroupID([UInt8](repeating: 5, count: 16)), replica: replica, version: version,
+            wantsAnswer: true, number: 4, birth: HybridTimestamp(raw: 1 << 40),
+            lastSeal: HybridTimestamp(raw: 9),
             closed: [
                 DepartedReplica(replica: replica, isRemoved: false),
                 DepartedReplica(replica: other, isRemoved: true),
             ],
-            seals: [Seal(replica: other, counter: 5, by: Dot(replica, 12))])
+            seals: [ReplicaSeal(replica: other, counter: 5, by: Dot(replica, 12))])
         let ranges = [
             RangeHashQuery(range: .whole, hash: nil),
-            RangeHashQuery(range: KeyRange(depth: 3, prefix: 0xABC), hash: 8),
-            RangeHashQuery(range: KeyRange(depth: 16, prefix: .max), hash: 0),
+            RangeHashQuery(range: KeyHashRange(depth: 3, prefix: 0xABC), hash: 8),
+            RangeHashQuery(range: KeyHashRange(depth: 16, prefix: .max), hash: 0),
         ]
         let messages: [GossipMessage] = [
             .digest(digest), .rangesAsked(session: 1, round: 2, ranges),

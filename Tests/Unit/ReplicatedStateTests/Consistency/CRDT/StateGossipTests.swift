@@ -24,7 +24,7 @@ struct ModelNetwork {
     /// Whether what the stores show is kept, and compared.
     var keepsKeyspaces = true
 
-    init(_ count: Int, seed: UInt64 = 1, groups: [StateGroup?] = []) {
+    init(_ count: Int, seed: UInt64 = 1, groups: [StateGroupID?] = []) {
         replicas = (1...count).map { ModelReplica(UInt64($0)) }
         gossips = replicas.indices.map { StateGossip(group: $0 < groups.count ? groups[$0] : nil) }
         numbers = SeededNumbers(state: seed)
@@ -79,22 +79,22 @@ struct ModelNetwork {
     }
 
     /// The current contents of a replica's disk.
-    func snapshot(_ index: Int) throws -> StateImport {
-        var state = StateImport()
-        var export = StateExport(replicas[index].store)
-        while let piece = export.next(10_000) { try state.append(piece) }
+    func snapshot(_ index: Int) throws -> StateStreamDecoder {
+        var state = StateStreamDecoder()
+        var export = StateStreamEncoder(replicas[index].store)
+        while let piece = export.nextChunk(maximumSize: 10_000) { try state.append(piece) }
         return state
     }
 
     /// Ends without notice, and goes on from what it has on disk: all, unless `disk` says otherwise.
-    mutating func restart(_ index: Int, from disk: StateImport? = nil) throws {
+    mutating func restart(_ index: Int, from disk: StateStreamDecoder? = nil) throws {
         let state = try disk ?? snapshot(index)
         let old = replicas[index].store.replica
         let name = ReplicaID(hash: old.hash, epoch: old.epoch + 1)
         var replica = ModelReplica(name.hash, epoch: name.epoch)
         replica.store = try ReplicatedStore(replica: name, hash: ModelReplica.hash, restoring: state)
         replica.store.finishRestoring()
-        if keepsKeyspaces { replica.keyspace.apply(replica.store.visibleContents()) }
+        if keepsKeyspaces { replica.keyspace.apply(replica.store.mutationsForVisibleContents()) }
         replace(index, replica)
     }
 
@@ -104,7 +104,7 @@ struct ModelNetwork {
         let isAny =
             keepsKeyspaces
             ? replicas[index].run(mutations) != nil
-            : replicas[index].store.commit(mutations[...], at: replicas[index].time)
+            : replicas[index].store.commitMutations(mutations[...], at: replicas[index].time)
         if isAny { handle(index, .committed) }
     }
 
@@ -150,11 +150,11 @@ struct StateGossipTests {
         network.deliver()
         let before = network.messageCount
         network.write(0, .setString("k", "v"))
-        #expect(network.gossips[0].acknowledgementCount(of: 1, store: network.replicas[0].store) == 0)
+        #expect(network.gossips[0].peerCount(acknowledging: 1, store: network.replicas[0].store) == 0)
         network.deliver()
         #expect(network.isConverged)
         #expect(network.messageCount - before == 4)
-        #expect(network.gossips[0].acknowledgementCount(of: 1, store: network.replicas[0].store) == 2)
+        #expect(network.gossips[0].peerCount(acknowledging: 1, store: network.replicas[0].store) == 2)
     }
 
     @Test("loss, doubling and reordering are made good", arguments: 0..<UInt64(5))

@@ -109,10 +109,10 @@ struct StateTransferTests {
         network.parts = [0, 0, 1]
         network.write(1, .delete("k"))
         network.deliver()
-        let ranges = network.replicas.map { StateRangeHashes($0.store) }
+        let ranges = network.replicas.map { KeyRangeHashIndex($0.store) }
         #expect(
-            network.replicas[1].store.visibleContents() == []
-                && network.replicas[2].store.visibleContents() != [])
+            network.replicas[1].store.mutationsForVisibleContents() == []
+                && network.replicas[2].store.mutationsForVisibleContents() != [])
         #expect(ranges[1].hash(of: .whole) != ranges[2].hash(of: .whole))
     }
 
@@ -136,16 +136,16 @@ struct StateTransferTests {
         var history = RandomHistory(seed: 5, .everything)
         try history.run(steps: 200)
         let old = history.group.replicas[0]
-        var export = StateExport(old.store)
-        var state = StateImport()
-        while let piece = export.next(100) { try state.append(piece) }
+        var export = StateStreamEncoder(old.store)
+        var state = StateStreamDecoder()
+        while let piece = export.nextChunk(maximumSize: 100) { try state.append(piece) }
         #expect(state.isComplete)
         var restored = ModelReplica(1, epoch: 2)
         restored.now = old.now
         restored.store = try ReplicatedStore(
             replica: restored.store.replica, hash: ModelReplica.hash, restoring: state)
         restored.store.finishRestoring()
-        restored.keyspace.apply(restored.store.visibleContents())
+        restored.keyspace.apply(restored.store.mutationsForVisibleContents())
         #expect(restored.keyspace == old.keyspace)
         #expect(restored.store.stateHash() == old.store.stateHash())
         #expect(restored.store.version == old.store.version)
@@ -193,9 +193,9 @@ struct StateTransferTests {
 
 extension ModelReplica {
     mutating func merge(_ other: ModelReplica) throws {
-        var export = StateExport(other.store)
-        var state = StateImport()
-        while let piece = export.next(1_000) { try state.append(piece) }
-        keyspace.apply(try store.merge(state, at: ModelReplica.time(max(now, other.now))))
+        var export = StateStreamEncoder(other.store)
+        var state = StateStreamDecoder()
+        while let piece = export.nextChunk(maximumSize: 1_000) { try state.append(piece) }
+        keyspace.apply(try store.mergeImport(state, at: ModelReplica.time(max(now, other.now))))
     }
 }

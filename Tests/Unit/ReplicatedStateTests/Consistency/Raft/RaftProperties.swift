@@ -17,13 +17,13 @@ enum RaftProperties {
 
     @Sendable static func record(_ bytes: [UInt8]) {
         for type in UInt8(1)...3 {
-            guard let record = try? RaftRecord(type: type, bytes) else { continue }
+            guard let record = try? RaftDiskRecord(type: type, bytes) else { continue }
             precondition(record.type == type && record.encoded() == bytes)
         }
     }
 
     @Sendable static func persistentState(_ bytes: [UInt8]) {
-        guard let persistentState = try? PersistentState(encoded: bytes) else { return }
+        guard let persistentState = try? RaftPersistentState(encoded: bytes) else { return }
         precondition(persistentState.encoded() == bytes)
     }
 
@@ -38,7 +38,7 @@ enum RaftProperties {
         RaftEntry(term: 2, .noOp), RaftEntry(term: 2, .members(members)),
         RaftEntry(term: 200, .changes(tag, [1, 2, 3], answer: [4])),
     ]
-    private static let position = RaftPosition(index: 1_000, term: 200)
+    private static let position = RaftLogPosition(index: 1_000, term: 200)
     private static let snapshot = RaftSnapshotID(lastIncluded: position, bytes: 10, checksum: 0xDEAD_BEEF)
 
     static let messages: [RaftMessage] = [
@@ -61,22 +61,22 @@ enum RaftProperties {
         .init(term: 200, .installSnapshotReply(snapshot, offset: 10)),
     ]
 
-    static let records: [RaftRecord] = [
+    static let records: [RaftDiskRecord] = [
         .entry(index: 1_001, entries[2]), .begin(position, members), .hardState(hardState),
     ]
 
-    static var hardState: HardState {
-        var hardState = HardState()
+    static var hardState: RaftHardState {
+        var hardState = RaftHardState()
         hardState.currentTerm = 200
         hardState.votedFor = node
         hardState.incarnation = 3
         return hardState
     }
 
-    static var remembered: PersistentState {
-        var persistentState = PersistentState()
-        var sessions = RaftSessions()
-        sessions.add(tag, answer: [9, 9])
+    static var remembered: RaftPersistentState {
+        var persistentState = RaftPersistentState()
+        var sessions = RaftClientSessions()
+        sessions.recordRequest(tag, answer: [9, 9])
         persistentState.hardState = hardState
         persistentState.snapshot = RaftSnapshot(
             lastIncluded: position, members: members, sessions: sessions, state: [1, 2, 3])

@@ -1,5 +1,5 @@
 /// A script's shebang line, which names its engine and flags, such as `#!lua flags=no-writes,allow-oom` (Redis's script.c and eval.c).
-struct ScriptHeader {
+struct ScriptShebang {
     /// Whether the script has no shebang line. Such a script isn't checked before it starts; each of its commands is checked when
     /// it is called.
     var isAbsent = true

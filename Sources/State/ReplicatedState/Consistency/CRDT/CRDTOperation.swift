@@ -7,16 +7,16 @@
 //   context covers. That makes an observed remove of a million members as short as its key.
 //
 //   The one thing that can't be derived in this way is how much of another replica's sum of increments had been seen, because
-//   sums grow in place. An operation that removes or overwrites counters therefore carries an `ObservedSum` for each.
+//   sums grow in place. An operation that removes or overwrites counters therefore carries an `ObservedIncrementSum` for each.
 
-package enum ContentKind: UInt8, CaseIterable, Sendable {
+package enum RedisDataType: UInt8, CaseIterable, Sendable {
     // If replicas have concurrently given a key several types, the type that comes first in this order is visible.
     case string = 0
     case hash, list, set, sorted, stream
 }
 
 /// The part of one replica's sum of increments that a removal had observed: up to the change `last`, at which the sum was `total`.
-struct ObservedSum: Hashable, Sendable {
+struct ObservedIncrementSum: Hashable, Sendable {
     /// The dot (id) of the sum's first change, which identifies the sum.
     var start: Dot
     var last: UInt64
@@ -24,7 +24,7 @@ struct ObservedSum: Hashable, Sendable {
     var total: UInt64
 }
 
-struct Increment: Hashable, Sendable {
+struct SumIncrement: Hashable, Sendable {
     /// The counter of the origin's change that began the sum to which this increment belongs.
     var start: UInt64
     /// The dot (id) of the written value that the increment adds to; nil if there is no such value.
@@ -34,30 +34,30 @@ struct Increment: Hashable, Sendable {
     var before: UInt64
 }
 
-struct Operation: Hashable, Sendable {
+struct CRDTOperation: Hashable, Sendable {
     enum Action: Hashable, Sendable {
-        case deleteAll([ObservedSum])
-        case delete([ObservedSum])
+        case deleteAll([ObservedIncrementSum])
+        case delete([ObservedIncrementSum])
         /// A deletion because the key has expired.
-        case expire([ObservedSum])
+        case expire([ObservedIncrementSum])
         /// Sets the key's expiry, in milliseconds since 1970; nil for no expiry.
         case setExpiry(Int64?)
-        case setString(ByteString, [ObservedSum])
-        case addToString(Increment)
-        case setField(ByteString, ByteString, [ObservedSum])
-        case addToField(ByteString, Increment)
-        case removeField(ByteString, [ObservedSum])
+        case setString(ByteString, [ObservedIncrementSum])
+        case addToString(SumIncrement)
+        case setField(ByteString, ByteString, [ObservedIncrementSum])
+        case addToField(ByteString, SumIncrement)
+        case removeField(ByteString, [ObservedIncrementSum])
         case addMember(ByteString)
         case removeMember(ByteString)
-        case setScore(ByteString, UInt64, [ObservedSum])
-        case addToScore(ByteString, Increment)
-        case removeScored(ByteString, [ObservedSum])
+        case setScore(ByteString, UInt64, [ObservedIncrementSum])
+        case addToScore(ByteString, SumIncrement)
+        case removeScored(ByteString, [ObservedIncrementSum])
         /// Sets a stream's entry, given its id and value.
         case setEntry(ByteString, ByteString)
         case removeEntry(ByteString)
-        case insert(ListPath, [ByteString])
-        case setElement(ListPath, ByteString)
-        case removeElements([ListPath])
+        case insert(GlobalListPosition, [ByteString])
+        case setElement(GlobalListPosition, ByteString)
+        case removeElements([GlobalListPosition])
         /// Declares that this dot is the last change of its replica. This operation has no key.
         case seal(Dot)
         /// A no-op that announces a replica, for example one that has written nothing else yet. This operation has no key.
@@ -71,8 +71,8 @@ struct Operation: Hashable, Sendable {
     var action: Action
 }
 
-/// The permanent position of a list element; see `ListOrder`.
-struct ListPath: Hashable, Sendable {
+/// The permanent position of a list element; see `ListPositionOrdering`.
+struct GlobalListPosition: Hashable, Sendable {
     struct Step: Hashable, Sendable {
         var digit: Int64
         var dot: Dot
@@ -83,9 +83,9 @@ struct ListPath: Hashable, Sendable {
     var steps: [Step]
 }
 
-extension Operation {
+extension CRDTOperation {
     /// Calls `body` for each replica that the operation's operands refer to, possibly more than once for the same replica.
-    func forEachReplica(_ body: (ReplicaID) -> Void) {
+    func forEachReferencedReplica(_ body: (ReplicaID) -> Void) {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),
             .setField(_, _, let resets), .removeField(_, let resets), .setScore(_, _, let resets),

@@ -8,7 +8,7 @@
 
 import Primitives
 
-struct MessageRoutes: Sendable {
+struct PublishedMessageRoutes: Sendable {
     static let routeChannel = ByteString(Array("route".utf8))
     static let hostChannel = ByteString(Array("host".utf8))
 
@@ -18,7 +18,7 @@ struct MessageRoutes: Sendable {
     /// The peers to which this replica has announced its host.
     private var told: Set<InstanceID> = []
 
-    func knowsHost(_ peer: InstanceID) -> Bool { hosts[peer] != nil }
+    func knowsHost(of peer: InstanceID) -> Bool { hosts[peer] != nil }
 
     mutating func removePeer(_ peer: InstanceID) {
         hosts[peer] = nil
@@ -27,7 +27,7 @@ struct MessageRoutes: Sendable {
 
     /// Sets the recipients of the next message. `route` lists host names separated by spaces, this host's first. If there are no
     /// others, the message goes to all.
-    mutating func setNextRoute(_ route: [UInt8]) {
+    mutating func setRouteOfNextMessage(_ route: [UInt8]) {
         let names: [ArraySlice<UInt8>] = route.split(separator: UInt8(ascii: " "))
         if names.first != own { told = [] }
         own = names.first
@@ -40,13 +40,14 @@ struct MessageRoutes: Sendable {
     }
 
     /// Returns this replica's host and the peers to which it must now be announced, and marks those peers as informed.
-    mutating func takeHostAnnouncements(among peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID]) {
+    mutating func takePendingHostAnnouncement(for peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID])
+    {
         guard let own, told.count != peers.count else { return ([], []) }
         defer { told = Set(peers) }
         return (Array(own), peers.filter { !told.contains($0) })
     }
 
-    mutating func takeRecipients(among peers: [InstanceID]) -> [InstanceID] {
+    mutating func takeNextMessageRecipients(from peers: [InstanceID]) -> [InstanceID] {
         guard let recipients = recipients.take() else { return peers }
         return peers.filter { hosts[$0].map(recipients.contains) ?? true }
     }

@@ -13,24 +13,24 @@
 import Primitives
 
 /// The keys whose hash begins with the `depth` hexadecimal digits of `prefix`.
-struct KeyRange: Hashable, Comparable, Sendable {
+struct KeyHashRange: Hashable, Comparable, Sendable {
     static let depthMaximum: UInt8 = 16
 
     var depth: UInt8
     var prefix: UInt64
 
-    static let whole = KeyRange(depth: 0, prefix: 0)
+    static let whole = KeyHashRange(depth: 0, prefix: 0)
 
     private var shift: UInt64 { UInt64(16 - min(depth, 16)) * 4 }
 
     var first: UInt64 { depth == 0 ? 0 : prefix << shift }
     var last: UInt64 { depth == 0 ? .max : first | ((1 << shift) &- 1) }
 
-    var subranges: [KeyRange] {
-        (0..<16).map { KeyRange(depth: depth + 1, prefix: prefix << 4 | $0) }
+    var subranges: [KeyHashRange] {
+        (0..<16).map { KeyHashRange(depth: depth + 1, prefix: prefix << 4 | $0) }
     }
 
-    static func < (left: KeyRange, right: KeyRange) -> Bool {
+    static func < (left: KeyHashRange, right: KeyHashRange) -> Bool {
         left.first != right.first ? left.first < right.first : left.depth < right.depth
     }
 
@@ -42,7 +42,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
 }
 
 /// A copy of a store, indexed so that the hash of any key range can be computed quickly.
-struct StateRangeHashes: Sendable {
+struct KeyRangeHashIndex: Sendable {
     /// A range of at most this many keys is sent rather than compared further.
     static let takenMaximum = 8
 
@@ -53,26 +53,28 @@ struct StateRangeHashes: Sendable {
 
     init(_ store: ReplicatedStore) {
         self.store = store
-        var keys = store.entries.keys.map { (hash: KeyRange.hash(of: $0), key: $0) }
+        var keys = store.entries.keys.map { (hash: KeyHashRange.hash(of: $0), key: $0) }
         keys.sort { $0.hash != $1.hash ? $0.hash < $1.hash : $0.key < $1.key }
         var sums: [UInt64] = [0]
         sums.reserveCapacity(keys.count + 1)
         var sum: UInt64 = 0
         for (_, key) in keys {
-            if let entry = store.entries[key] { sum &+= store.hash(of: entry, key, withHollow: true) }
+            if let entry = store.entries[key] {
+                sum &+= store.entryHash(of: entry, key: key, includingInvisible: true)
+            }
             sums.append(sum)
         }
         self.keys = keys
         self.sums = sums
     }
 
-    private func positions(of range: KeyRange) -> Range<Int> {
-        let start = position(of: range.first)
-        return start..<(range.last == .max ? keys.count : position(of: range.last &+ 1))
+    private func keyIndices(in range: KeyHashRange) -> Range<Int> {
+        let start = firstKeyIndex(withHashAtLeast: range.first)
+        return start..<(range.last == .max ? keys.count : firstKeyIndex(withHashAtLeast: range.last &+ 1))
     }
 
     /// Returns the index of the first key whose hash is at least `hash`.
-    private func position(of hash: UInt64) -> Int {
+    private func firstKeyIndex(withHashAtLeast hash: UInt64) -> Int {
         var low = 0
         var high = keys.count
         while low < high {
@@ -82,27 +84,27 @@ struct StateRangeHashes: Sendable {
         return low
     }
 
-    func count(in range: KeyRange) -> Int { positions(of: range).count }
+    func keyCount(in range: KeyHashRange) -> Int { keyIndices(in: range).count }
 
-    func hash(of range: KeyRange) -> UInt64 {
-        let positions = positions(of: range)
+    func hash(of range: KeyHashRange) -> UInt64 {
+        let positions = keyIndices(in: range)
         return sums[positions.upperBound] &- sums[positions.lowerBound]
     }
 
-    func keys(in range: KeyRange) -> [ByteString] { positions(of: range).map { keys[$0].key } }
+    func keys(in range: KeyHashRange) -> [ByteString] { keyIndices(in: range).map { keys[$0].key } }
 
-    func answer(_ question: RangeHashQuery) -> RangeHashReply {
+    func reply(to question: RangeHashQuery) -> RangeHashReply {
         guard let hash = question.hash else { return .taken }
-        let positions = positions(of: question.range)
+        let positions = keyIndices(in: question.range)
         if sums[positions.upperBound] &- sums[positions.lowerBound] == hash { return .equal }
-        return positions.count <= StateRangeHashes.takenMaximum
-            || question.range.depth >= KeyRange.depthMaximum
+        return positions.count <= KeyRangeHashIndex.takenMaximum
+            || question.range.depth >= KeyHashRange.depthMaximum
             ? .taken : .split
     }
 }
 
 struct RangeHashQuery: Hashable, Sendable {
-    var range: KeyRange
+    var range: KeyHashRange
     /// The sender's hash of the range, or nil to request the whole range without comparing it.
     var hash: UInt64?
 }
@@ -113,17 +115,17 @@ enum RangeHashReply: UInt8, Hashable, Sendable {
 }
 
 /// The lagging replica's state while it finds out which ranges differ.
-struct RangeComparison: Sendable {
+struct KeyRangeComparison: Sendable {
     /// The maximum number of range questions in one message.
     static let questionsMaximum = 3_000
 
-    let own: StateRangeHashes
+    let own: KeyRangeHashIndex
     private(set) var round: UInt64 = 0
     private(set) var asked: [RangeHashQuery] = []
-    private var waiting: [KeyRange] = [.whole]
-    private(set) var taken: [KeyRange] = []
+    private var waiting: [KeyHashRange] = [.whole]
+    private(set) var taken: [KeyHashRange] = []
 
-    init(_ own: StateRangeHashes) {
+    init(_ own: KeyRangeHashIndex) {
         self.own = own
         prepareNextRound()
     }
@@ -133,8 +135,8 @@ struct RangeComparison: Sendable {
 
     private mutating func prepareNextRound() {
         let isTooFine = taken.count + waiting.count > Limits.reconciledRangesMaximum
-        asked = waiting.prefix(RangeComparison.questionsMaximum).map { range in
-            let isAllWanted = isTooFine || own.count(in: range) == 0
+        asked = waiting.prefix(KeyRangeComparison.questionsMaximum).map { range in
+            let isAllWanted = isTooFine || own.keyCount(in: range) == 0
             return RangeHashQuery(range: range, hash: isAllWanted ? nil : own.hash(of: range))
         }
         waiting.removeFirst(asked.count)
@@ -143,7 +145,7 @@ struct RangeComparison: Sendable {
 
     /// Processes the peer's answers and prepares the next round of questions. Returns false if the answers are invalid for the
     /// current round.
-    mutating func receive(_ answers: [RangeHashReply], round: UInt64) -> Bool {
+    mutating func handleReplies(_ answers: [RangeHashReply], round: UInt64) -> Bool {
         guard round == self.round, answers.count == asked.count, !isFinished else { return false }
         for (question, answer) in zip(asked, answers) {
             switch answer {
@@ -151,7 +153,7 @@ struct RangeComparison: Sendable {
             case .taken: taken.append(question.range)
             case .split:
                 // A range at the maximum depth can't be split.
-                guard question.range.depth < KeyRange.depthMaximum else { return false }
+                guard question.range.depth < KeyHashRange.depthMaximum else { return false }
                 waiting += question.range.subranges
             }
         }
@@ -160,21 +162,23 @@ struct RangeComparison: Sendable {
     }
 
     /// Returns the part of the peer's state that needn't be transferred, because it equals the local state.
-    func unchangedState() -> UnchangedPeerState { UnchangedPeerState(own: own.store, taken: taken.sorted()) }
+    func unchangedPeerState() -> UnchangedPeerState {
+        UnchangedPeerState(own: own.store, taken: taken.sorted())
+    }
 }
 
 struct UnchangedPeerState: Sendable {
     @Boxed private(set) var own: ReplicatedStore
     /// The key ranges that the peer transfers, sorted and disjoint.
-    let taken: [KeyRange]
+    let taken: [KeyHashRange]
 
-    func entry(of key: ByteString) -> Entry? {
+    func entry(of key: ByteString) -> CRDTKeyEntry? {
         guard let entry = own.entries[key], !isInTransferredRange(key) else { return nil }
         return entry
     }
 
     private func isInTransferredRange(_ key: ByteString) -> Bool {
-        let hash = KeyRange.hash(of: key)
+        let hash = KeyHashRange.hash(of: key)
         var low = 0
         var high = taken.count
         while low < high {

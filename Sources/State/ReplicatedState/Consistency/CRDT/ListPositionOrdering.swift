@@ -11,8 +11,8 @@
 //   left one's path. Elements inserted together share a path and differ in `offset`, so that two concurrent runs never
 //   interleave.
 
-/// A list element's position: a `ListPath` whose dots (change ids) use one store's local replica indices.
-struct ListPosition: Sendable {
+/// A list element's position: a `GlobalListPosition` whose dots (change ids) use one store's local replica indices.
+struct LocalListPosition: Sendable {
     struct Step: Sendable {
         var digit: Int64
         var dot: LocalDot
@@ -34,7 +34,7 @@ struct ListPosition: Sendable {
     }
 
     /// Converts a path to local replica indices. Returns nil if it has no steps, or refers to an unknown replica.
-    init?(_ path: ListPath, _ replicas: ReplicaTable) {
+    init?(_ path: GlobalListPosition, _ replicas: ReplicaTable) {
         var steps: [Step] = []
         for step in path.steps {
             let dot = replicas.localDot(step.dot)
@@ -52,7 +52,7 @@ struct ListPosition: Sendable {
     var steps: [Step] { [first] + (rest ?? []) }
 
     /// Returns the position `distance` elements later in the same run of inserted elements.
-    func advanced(by distance: Int) -> ListPosition {
+    func advanced(by distance: Int) -> LocalListPosition {
         var copy = self
         if let last = rest?.indices.last {
             copy.rest?[last].offset &+= UInt64(distance)
@@ -62,22 +62,22 @@ struct ListPosition: Sendable {
         return copy
     }
 
-    func path(_ replicas: ReplicaTable) -> ListPath {
-        ListPath(
+    func globalPosition(_ replicas: ReplicaTable) -> GlobalListPosition {
+        GlobalListPosition(
             steps: steps.map {
-                ListPath.Step(digit: $0.digit, dot: replicas.globalDot($0.dot), offset: $0.offset)
+                GlobalListPosition.Step(digit: $0.digit, dot: replicas.globalDot($0.dot), offset: $0.offset)
             })
     }
 }
 
 /// Compares and generates the positions of list elements.
-struct ListOrder {
+struct ListPositionOrdering {
     let replicas: ReplicaTable
 
-    func precedes(_ left: ListPosition, _ right: ListPosition) -> Bool { compare(left, right) < 0 }
+    func precedes(_ left: LocalListPosition, _ right: LocalListPosition) -> Bool { compare(left, right) < 0 }
 
     /// Returns a negative number, zero or a positive number if `left` is before, equal to or after `right`.
-    func compare(_ left: ListPosition, _ right: ListPosition) -> Int {
+    func compare(_ left: LocalListPosition, _ right: LocalListPosition) -> Int {
         for index in 0..<min(left.count, right.count) {
             let order = compare(left[index], right[index])
             if order != 0 { return order }
@@ -85,7 +85,7 @@ struct ListOrder {
         return left.count - right.count
     }
 
-    private func compare(_ left: ListPosition.Step, _ right: ListPosition.Step) -> Int {
+    private func compare(_ left: LocalListPosition.Step, _ right: LocalListPosition.Step) -> Int {
         if left.digit != right.digit { return left.digit < right.digit ? -1 : 1 }
         if left.dot != right.dot {
             return replicas.globalDot(left.dot) < replicas.globalDot(right.dot) ? -1 : 1
@@ -97,15 +97,16 @@ struct ListOrder {
     /// Returns a new position between two adjacent elements (nil at an end of the list), for an insertion by the change `dot` at
     /// `time`.
     func positionBetween(
-        _ left: ListPosition?, _ right: ListPosition?, _ dot: LocalDot, _ time: HybridTime
-    ) -> ListPosition {
+        _ left: LocalListPosition?, _ right: LocalListPosition?, _ dot: LocalDot, _ time: HybridTimestamp
+    ) -> LocalListPosition {
         let now = Int64(truncatingIfNeeded: time.raw)
         guard let left else {
             let digit = right.map { min($0.first.digit &- 1, 0 &- now) } ?? now
-            return ListPosition(first: .init(digit: digit, dot: dot, offset: 0))
+            return LocalListPosition(first: .init(digit: digit, dot: dot, offset: 0))
         }
         guard let right else {
-            return ListPosition(first: .init(digit: max(left.first.digit &+ 1, now), dot: dot, offset: 0))
+            return LocalListPosition(
+                first: .init(digit: max(left.first.digit &+ 1, now), dot: dot, offset: 0))
         }
         var common = 0
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
@@ -119,6 +120,6 @@ struct ListOrder {
         } else {
             steps.append(.init(digit: 0, dot: dot, offset: 0))
         }
-        return ListPosition(steps)
+        return LocalListPosition(steps)
     }
 }

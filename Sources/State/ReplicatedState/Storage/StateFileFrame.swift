@@ -31,7 +31,7 @@
 
 import Primitives
 
-package struct StateHeader: Hashable, Sendable {
+package struct StateFileHeader: Hashable, Sendable {
     package enum Kind: CaseIterable, Sendable {
         case segment, snapshot, export, clean
 
@@ -49,12 +49,12 @@ package struct StateHeader: Hashable, Sendable {
 
     package var kind: Kind
     package var size: UInt64 = 0
-    package var group: StateGroup
+    package var group: StateGroupID
     package var number: UInt64 = 0
     package var sequence: UInt64
 
     package init(
-        kind: Kind, size: UInt64 = 0, group: StateGroup, number: UInt64 = 0, sequence: UInt64
+        kind: Kind, size: UInt64 = 0, group: StateGroupID, number: UInt64 = 0, sequence: UInt64
     ) {
         self.kind = kind
         self.size = size
@@ -76,16 +76,17 @@ package struct StateHeader: Hashable, Sendable {
 
     /// Decodes a header of any kind from the first 64 bytes. Returns nil if they aren't a valid header.
     package init?(_ bytes: some Collection<UInt8>) {
-        let bytes = Array(bytes.prefix(StateHeader.bytes))
-        guard bytes.count == StateHeader.bytes,
+        let bytes = Array(bytes.prefix(StateFileHeader.bytes))
+        guard bytes.count == StateFileHeader.bytes,
             let kind = Kind.allCases.first(where: { $0.magic.elementsEqual(bytes[..<8]) }),
             bytes[48..<60].allSatisfy({ $0 == 0 }),
-            CRC32C.checksum(Array(bytes[..<60])) == bytes.littleEndian(at: 60, as: UInt32.self),
-            let group = StateGroup(Array(bytes[16..<32]))
+            CRC32C.checksum(Array(bytes[..<60])) == bytes.readLittleEndian(at: 60, as: UInt32.self),
+            let group = StateGroupID(Array(bytes[16..<32]))
         else { return nil }
         self.init(
-            kind: kind, size: bytes.littleEndian(at: 8), group: group, number: bytes.littleEndian(at: 32),
-            sequence: bytes.littleEndian(at: 40))
+            kind: kind, size: bytes.readLittleEndian(at: 8), group: group,
+            number: bytes.readLittleEndian(at: 32),
+            sequence: bytes.readLittleEndian(at: 40))
     }
 
     /// The initial value for the checksums of the file's frames.
@@ -96,7 +97,7 @@ package struct StateHeader: Hashable, Sendable {
 }
 
 /// The 16-byte ID of a group of replicas that share one state.
-package struct StateGroup: Hashable, Sendable, CustomStringConvertible {
+package struct StateGroupID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
     package init?(_ bytes: [UInt8]) {
@@ -107,7 +108,7 @@ package struct StateGroup: Hashable, Sendable, CustomStringConvertible {
     package var description: String { bytes.hex }
 }
 
-package struct StateFrame: Hashable, Sendable {
+package struct StateFileFrame: Hashable, Sendable {
     package static let headBytes = 24
     package static let alignment = 8
     package static let chunkType: UInt8 = 128
@@ -125,12 +126,12 @@ package struct StateFrame: Hashable, Sendable {
         self.payload = payload
     }
 
-    package static func encodedBytes(payload count: Int) -> Int {
+    package static func encodedSize(payloadSize count: Int) -> Int {
         (headBytes + count + alignment - 1) / alignment * alignment
     }
 
     /// Appends the frame's 24-byte header, with zeros in place of the checksum.
-    private func appendHead(to bytes: inout [UInt8]) {
+    private func appendFrameHeader(to bytes: inout [UInt8]) {
         bytes.appendLittleEndian(UInt32(0))
         bytes.appendLittleEndian(UInt32(payload.count))
         bytes.appendLittleEndian(sequence)
@@ -141,10 +142,11 @@ package struct StateFrame: Hashable, Sendable {
     /// Returns the encoded frame as header, payload and padding, using `payloadChecksum` instead of reading the payload.
     func encodedPieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
         var (head, checksum): ([UInt8], [UInt8]) = ([], [])
-        appendHead(to: &head)
+        appendFrameHeader(to: &head)
         let rest = Array(head[4...])
         let padding = [UInt8](
-            repeating: 0, count: StateFrame.encodedBytes(payload: payload.count) - head.count - payload.count)
+            repeating: 0,
+            count: StateFileFrame.encodedSize(payloadSize: payload.count) - head.count - payload.count)
         let both = CRC32C.combine(
             CRC32C.checksum(rest, after: seed), payloadChecksum, secondCount: payload.count)
         checksum.appendLittleEndian(CRC32C.checksum(padding, after: both))
@@ -153,8 +155,8 @@ package struct StateFrame: Hashable, Sendable {
 
     package func append(to bytes: inout [UInt8], seed: UInt32) {
         let start = bytes.count
-        let end = start + StateFrame.encodedBytes(payload: payload.count)
-        appendHead(to: &bytes)
+        let end = start + StateFileFrame.encodedSize(payloadSize: payload.count)
+        appendFrameHeader(to: &bytes)
         bytes += payload
         while bytes.count < end { bytes.append(0) }
         bytes.withUnsafeMutableBytes { buffer in
@@ -168,7 +170,7 @@ package struct StateFrame: Hashable, Sendable {
 
     package enum ParseResult: Equatable, Sendable {
         /// A valid frame. `end` is the index just after it.
-        case frame(StateFrame, end: Int)
+        case frame(StateFileFrame, end: Int)
         /// More bytes are needed. The frame, or its header if that is incomplete too, has `needed` bytes in total.
         case incomplete(needed: Int)
         case invalid
@@ -178,18 +180,18 @@ package struct StateFrame: Hashable, Sendable {
     package static func parse(
         _ bytes: UnsafeRawBufferPointer, at start: Int, seed: UInt32, sequence expected: UInt64?
     ) -> ParseResult {
-        guard let head = Head(bytes, at: start) else { return .incomplete(needed: headBytes) }
+        guard let head = DecodedFrameHeader(bytes, at: start) else { return .incomplete(needed: headBytes) }
         guard head.isPlausible, expected == nil || head.sequence == expected else { return .invalid }
         guard start + head.frameBytes <= bytes.count else { return .incomplete(needed: head.frameBytes) }
         guard head.isValid(bytes, at: start, seed: seed) else { return .invalid }
         let payload = Array(bytes[(start + headBytes)..<(start + headBytes + head.length)])
         return .frame(
-            StateFrame(sequence: head.sequence, lag: head.lag, type: head.type, payload: payload),
+            StateFileFrame(sequence: head.sequence, lag: head.lag, type: head.type, payload: payload),
             end: start + head.frameBytes)
     }
 
     /// The 24-byte header of a frame, decoded but not yet validated.
-    package struct Head {
+    package struct DecodedFrameHeader {
         package let crc: UInt32
         package let length: Int
         package let sequence: UInt64
@@ -200,18 +202,18 @@ package struct StateFrame: Hashable, Sendable {
         /// Decodes the header at `start`. Returns nil if fewer than 24 bytes are available.
         package init?(_ bytes: UnsafeRawBufferPointer, at start: Int) {
             guard start >= 0, start <= bytes.count - headBytes else { return nil }
-            func load<T: FixedWidthInteger>(_ offset: Int, _: T.Type) -> T {
+            func loadLittleEndian<T: FixedWidthInteger>(_ offset: Int, _: T.Type) -> T {
                 T(littleEndian: bytes.loadUnaligned(fromByteOffset: start + offset, as: T.self))
             }
-            crc = load(0, UInt32.self)
-            length = Int(load(4, UInt32.self))
-            sequence = load(8, UInt64.self)
-            lag = load(16, UInt32.self)
-            rest = load(20, UInt32.self)
+            crc = loadLittleEndian(0, UInt32.self)
+            length = Int(loadLittleEndian(4, UInt32.self))
+            sequence = loadLittleEndian(8, UInt64.self)
+            lag = loadLittleEndian(16, UInt32.self)
+            rest = loadLittleEndian(20, UInt32.self)
             type = UInt8(truncatingIfNeeded: rest)
         }
 
-        package var frameBytes: Int { encodedBytes(payload: length) }
+        package var frameBytes: Int { encodedSize(payloadSize: length) }
         package var isPlausible: Bool {
             length <= Limits.statePayloadBytesMaximum && rest >> 8 == 0 && 1...endType ~= type
         }
@@ -236,7 +238,7 @@ extension [UInt8] {
     }
 
     /// Reads a little-endian integer at `offset`. Returns zero if it is out of bounds.
-    func littleEndian<T: FixedWidthInteger>(at offset: Int, as _: T.Type = T.self) -> T {
+    func readLittleEndian<T: FixedWidthInteger>(at offset: Int, as _: T.Type = T.self) -> T {
         withUnsafeBytes { bytes in
             guard offset >= 0, offset <= bytes.count - MemoryLayout<T>.size else { return 0 }
             return T(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: T.self))
@@ -248,7 +250,7 @@ extension CRC32C {
     /// Returns the checksum of two concatenated pieces: `first` × x^(number of bits in the second piece) + `second`.
     static func combine(_ first: UInt32, _ second: UInt32, secondCount: Int) -> UInt32 {
         // Multiplies two polynomials modulo the CRC polynomial. The top bit is the lowest power.
-        func product(_ left: UInt32, _ right: UInt32) -> UInt32 {
+        func multiplyPolynomials(_ left: UInt32, _ right: UInt32) -> UInt32 {
             var (sum, term): (UInt32, UInt32) = (0, right)
             for bit in (0..<32).reversed() {
                 if left >> bit & 1 == 1 { sum ^= term }
@@ -258,8 +260,8 @@ extension CRC32C {
         }
         var (shifted, power, count): (UInt32, UInt32, Int) = (first, 1 << 23, secondCount)
         while count > 0 {
-            if count & 1 == 1 { shifted = product(shifted, power) }
-            power = product(power, power)
+            if count & 1 == 1 { shifted = multiplyPolynomials(shifted, power) }
+            power = multiplyPolynomials(power, power)
             count = count >> 1
         }
         return shifted ^ second

@@ -7,7 +7,7 @@
 //   consecutive: a request that arrives before its predecessor is dropped, and is retried later. An answer is retained until the
 //   requesting replica reports that it has received or abandoned it.
 
-struct RaftSessions: Hashable {
+struct RaftClientSessions: Hashable {
     struct Row: Hashable {
         var node: RaftNodeID
         var incarnation: UInt64
@@ -45,12 +45,12 @@ struct RaftSessions: Hashable {
     }
 
     /// Removes the sessions of all replicas except `nodes`. A replica that has left never returns under the same ID.
-    mutating func retainSessions(_ nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
+    mutating func removeSessions(except nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
 
     /// Records a request and its answer. Returns false if the request isn't the next in sequence, for example because it has
     /// already run.
     @discardableResult
-    mutating func add(_ requestID: RaftRequestID, answer: [UInt8]) -> Bool {
+    mutating func recordRequest(_ requestID: RaftRequestID, answer: [UInt8]) -> Bool {
         guard status(of: requestID) == .next else { return false }
         let offset = rows.firstIndex { $0.node >= requestID.node } ?? rows.count
         if offset == rows.count || rows[offset].node != requestID.node {

@@ -12,17 +12,17 @@
 //   replica keeps adding to the old one.
 
 /// A type of value that a CRDT cell can hold, with the arithmetic for its sums of increments.
-protocol CellValue: Hashable, Sendable {
-    static func add(_ left: UInt64, _ right: UInt64) -> UInt64
-    static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64
+protocol CRDTCellValue: Hashable, Sendable {
+    static func addIncrements(_ left: UInt64, _ right: UInt64) -> UInt64
+    static func subtractIncrements(_ left: UInt64, _ right: UInt64) -> UInt64
     /// Returns whether this value wins over a concurrent `other` regardless of their timestamps, or nil if the later one wins.
-    func winsOver(_ other: Self) -> Bool?
+    func precedenceOverConcurrent(_ other: Self) -> Bool?
     func combine(into hash: inout StableHash)
 }
 
-struct Register<Value: CellValue>: Sendable {
+struct TimestampedValue<Value: CRDTCellValue>: Sendable {
     var dot: LocalDot
-    var time: HybridTime
+    var time: HybridTimestamp
     var value: Value
 }
 
@@ -57,22 +57,22 @@ struct CausalContext {
     }
 }
 
-enum Cell<Value: CellValue>: Sendable {
-    case one(Register<Value>)
-    case many(Parts)
+enum CRDTCell<Value: CRDTCellValue>: Sendable {
+    case one(TimestampedValue<Value>)
+    case many(ConcurrentState)
 
-    struct Parts: Sendable {
-        var registers: [Register<Value>] = []
+    struct ConcurrentState: Sendable {
+        var registers: [TimestampedValue<Value>] = []
         var sums: [IncrementSum] = []
     }
 
-    init(_ parts: Parts) {
+    init(_ parts: ConcurrentState) {
         self = parts.sums.isEmpty && parts.registers.count == 1 ? .one(parts.registers[0]) : .many(parts)
     }
 
-    var parts: Parts {
+    var parts: ConcurrentState {
         switch self {
-        case .one(let register): Parts(registers: [register])
+        case .one(let register): ConcurrentState(registers: [register])
         case .many(let parts): parts
         }
     }
@@ -92,12 +92,12 @@ enum Cell<Value: CellValue>: Sendable {
     }
 
     /// Returns the concurrently written value that wins and is shown to clients, or nil if the cell has none.
-    func winningRegister(_ replicas: ReplicaTable) -> Register<Value>? {
+    func winningRegister(_ replicas: ReplicaTable) -> TimestampedValue<Value>? {
         switch self {
         case .one(let register): return register
         case .many(let parts):
             guard var best = parts.registers.first else { return nil }
-            for register in parts.registers.dropFirst() where replicas.prefers(register, to: best) {
+            for register in parts.registers.dropFirst() where replicas.winsConflict(register, against: best) {
                 best = register
             }
             return best
@@ -117,41 +117,45 @@ enum Cell<Value: CellValue>: Sendable {
 
     /// Returns the current state of each of the cell's increment sums. An operation that removes the cell carries these states,
     /// so that other replicas keep concurrent increments.
-    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
+    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
-            ObservedSum(start: replicas.globalDot($0.start), last: $0.last, total: $0.total)
+            ObservedIncrementSum(start: replicas.globalDot($0.start), last: $0.last, total: $0.total)
         }
     }
 }
 
 // MARK: - Changes
 
-extension Cell {
+extension CRDTCell {
     /// Removes the values and sums that the causal context covers.
-    mutating func remove(_ context: CausalContext) {
+    mutating func removeChanges(coveredBy context: CausalContext) {
         guard case .many(var parts) = self else {
-            if case .one(let register) = self, context.covers(register.dot) { self = .many(Parts()) }
+            if case .one(let register) = self, context.covers(register.dot) {
+                self = .many(ConcurrentState())
+            }
             return
         }
         parts.registers.removeAll { context.covers($0.dot) }
-        parts.sums = parts.sums.compactMap { Cell.remainder($0, context) }
-        self = Cell(parts)
+        parts.sums = parts.sums.compactMap { CRDTCell.remainingSum($0, afterRemoving: context) }
+        self = CRDTCell(parts)
     }
 
-    mutating func put(_ register: Register<Value>, _ context: CausalContext) {
+    mutating func write(_ register: TimestampedValue<Value>, context: CausalContext) {
         if case .one(let old) = self, context.covers(old.dot) || old.dot == register.dot {
             self = .one(register)
             return
         }
-        remove(context)
+        removeChanges(coveredBy: context)
         var parts = parts
         if !parts.registers.contains(where: { $0.dot == register.dot }) { parts.registers.append(register) }
-        self = Cell(parts)
+        self = CRDTCell(parts)
     }
 
     /// Returns what remains of a sum after a removal, or nil if nothing needs to be retained.
-    private static func remainder(_ sum: IncrementSum, _ context: CausalContext) -> IncrementSum? {
+    private static func remainingSum(_ sum: IncrementSum, afterRemoving context: CausalContext)
+        -> IncrementSum?
+    {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
@@ -168,10 +172,10 @@ extension Cell {
     }
 
     /// Applies an increment to its replica's sum. `dot` is the id of the change.
-    mutating func add(_ increment: Increment, base: LocalDot, dot: LocalDot) {
+    mutating func applyIncrement(_ increment: SumIncrement, base: LocalDot, dot: LocalDot) {
         var parts = parts
         let start = LocalDot(dot.replica, increment.start)
-        let total = Value.add(increment.before, increment.amount)
+        let total = Value.addIncrements(increment.before, increment.amount)
         if let index = parts.sums.firstIndex(where: { $0.start == start }) {
             guard parts.sums[index].last < dot.counter else { return }
             parts.sums[index].last = dot.counter
@@ -185,7 +189,7 @@ extension Cell {
             }
             parts.sums.append(sum)
         }
-        self = Cell(parts)
+        self = CRDTCell(parts)
     }
 }
 

@@ -3,12 +3,12 @@
 /// Elements are stored in leaves of at most `leafMaximum`, and a binary indexed tree holds the leaves' element counts. An
 /// insertion moves only one leaf's elements. A split or merge of leaves, which happens once in many insertions, rebuilds the
 /// tree.
-struct ListContent: Sendable {
+struct ReplicatedList: Sendable {
     static let leafMaximum = 128
 
     struct Element: Sendable {
-        var position: ListPosition
-        var cell: Cell<ByteString>
+        var position: LocalListPosition
+        var cell: CRDTCell<ByteString>
     }
 
     private var leaves: [[Element]] = []
@@ -23,7 +23,7 @@ struct ListContent: Sendable {
     init(_ elements: [Element]) {
         var start = 0
         while start < elements.count {
-            let end = min(start + ListContent.leafMaximum / 2, elements.count)
+            let end = min(start + ReplicatedList.leafMaximum / 2, elements.count)
             leaves.append(Array(elements[start..<end]))
             start = end
         }
@@ -38,62 +38,69 @@ struct ListContent: Sendable {
     }
 
     subscript(index: Int) -> Element {
-        let (leaf, offset) = counts.locate(index)
+        let (leaf, offset) = counts.locateItem(at: index)
         return leaves[leaf][offset]
     }
 }
 
 // MARK: - Changes
 
-extension ListContent {
-    mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
+extension ReplicatedList {
+    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         switch change.operation.action {
         case .insert(let path, let values):
-            guard let position = ListPosition(path, change.replicas) else { return }
+            guard let position = LocalListPosition(path, change.replicas) else { return }
             for (distance, value) in values.enumerated() {
-                let register = Register(dot: change.dot, time: change.time, value: value)
-                put(register, at: position.advanced(by: distance), change, &mutations)
+                let register = TimestampedValue(dot: change.dot, time: change.time, value: value)
+                writeElement(register, at: position.advanced(by: distance), change, &mutations)
             }
         case .setElement(let path, let value):
-            guard let position = ListPosition(path, change.replicas) else { return }
-            put(Register(dot: change.dot, time: change.time, value: value), at: position, change, &mutations)
+            guard let position = LocalListPosition(path, change.replicas) else { return }
+            writeElement(
+                TimestampedValue(dot: change.dot, time: change.time, value: value), at: position, change,
+                &mutations)
         case .removeElements(let paths):
             for path in paths {
-                guard let position = ListPosition(path, change.replicas) else { continue }
-                remove(position, change, &mutations)
+                guard let position = LocalListPosition(path, change.replicas) else { continue }
+                removeElement(at: position, change: change, mutations: &mutations)
             }
         default: break
         }
     }
 
-    private mutating func put(
-        _ register: Register<ByteString>, at position: ListPosition, _ change: Change,
+    private mutating func writeElement(
+        _ register: TimestampedValue<ByteString>, at position: LocalListPosition,
+        _ change: OperationWithContext,
         _ mutations: inout [Mutation]
     ) {
         let key = change.operation.key
-        let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
+        let (leaf, offset, isThere) = findLeafAndOffset(
+            position, ListPositionOrdering(replicas: change.replicas))
         guard isThere else {
-            insert(Element(position: position, cell: .one(register)), leaf, offset)
+            insert(Element(position: position, cell: .one(register)), inLeaf: leaf, atOffset: offset)
             if change.producesMutations {
                 mutations.appendInsertion(key, index(of: position, change.replicas), register.value)
             }
             return
         }
         let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
-        leaves[leaf][offset].cell.put(register, change.context)
+        leaves[leaf][offset].cell.write(register, context: change.context)
         let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
         guard change.producesMutations, let after, after != before else { return }
-        mutations.append(.setElement(key, index: counts.prefixSum(leaf) + offset, after))
+        mutations.append(.setElement(key, index: counts.prefixSum(before: leaf) + offset, after))
     }
 
-    private mutating func remove(_ position: ListPosition, _ change: Change, _ mutations: inout [Mutation]) {
-        let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
+    private mutating func removeElement(
+        at position: LocalListPosition, change: OperationWithContext, mutations: inout [Mutation]
+    ) {
+        let (leaf, offset, isThere) = findLeafAndOffset(
+            position, ListPositionOrdering(replicas: change.replicas))
         guard isThere else { return }
         let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
-        leaves[leaf][offset].cell.remove(change.context)
-        let index = counts.prefixSum(leaf) + offset
+        leaves[leaf][offset].cell.removeChanges(coveredBy: change.context)
+        let index = counts.prefixSum(before: leaf) + offset
         if leaves[leaf][offset].cell.isEmpty {
-            removeElement(leaf, offset)
+            removeFromLeaf(leaf, atOffset: offset)
             if change.producesMutations { mutations.appendRemoval(change.operation.key, index) }
         } else if change.producesMutations,
             let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value,
@@ -104,13 +111,13 @@ extension ListContent {
     }
 
     /// Removes from every element the changes that the change's causal context covers.
-    mutating func removeAll(_ change: Change, _ mutations: inout [Mutation]) {
+    mutating func removeCoveredElements(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         guard count > 0 else { return }
         var left: [Element] = []
         for element in elements {
             var element = element
             let before = element.cell.winningRegister(change.replicas)?.value
-            element.cell.remove(change.context)
+            element.cell.removeChanges(coveredBy: change.context)
             if element.cell.isEmpty {
                 if change.producesMutations { mutations.appendRemoval(change.operation.key, left.count) }
                 continue
@@ -122,15 +129,15 @@ extension ListContent {
             }
             left.append(element)
         }
-        self = ListContent(left)
+        self = ReplicatedList(left)
     }
 }
 
 // MARK: - Leaves
 
-extension ListContent {
+extension ReplicatedList {
     /// Returns the leaf and offset at which the position is stored, or would be inserted.
-    private func search(_ position: ListPosition, _ order: ListOrder) -> (
+    private func findLeafAndOffset(_ position: LocalListPosition, _ order: ListPositionOrdering) -> (
         leaf: Int, offset: Int, isThere: Bool
     ) {
         // Binary search for the last leaf that doesn't begin after the position.
@@ -160,12 +167,12 @@ extension ListContent {
         return (leaf, low, isThere)
     }
 
-    private func index(of position: ListPosition, _ replicas: ReplicaTable) -> Int {
-        let (leaf, offset, _) = search(position, ListOrder(replicas: replicas))
-        return counts.prefixSum(leaf) + offset
+    private func index(of position: LocalListPosition, _ replicas: ReplicaTable) -> Int {
+        let (leaf, offset, _) = findLeafAndOffset(position, ListPositionOrdering(replicas: replicas))
+        return counts.prefixSum(before: leaf) + offset
     }
 
-    private mutating func insert(_ element: Element, _ leaf: Int, _ offset: Int) {
+    private mutating func insert(_ element: Element, inLeaf leaf: Int, atOffset offset: Int) {
         count += 1
         guard leaf < leaves.count else {
             leaves.append([element])
@@ -173,7 +180,7 @@ extension ListContent {
             return
         }
         leaves[leaf].insert(element, at: offset)
-        guard leaves[leaf].count > ListContent.leafMaximum else { return counts.add(1, at: leaf) }
+        guard leaves[leaf].count > ReplicatedList.leafMaximum else { return counts.add(1, at: leaf) }
         // Split a leaf in half, except after an append at the list's end, which leaves the old leaf full.
         let isAtEnd = leaf == leaves.count - 1 && offset == leaves[leaf].count - 1
         let half = isAtEnd ? leaves[leaf].count - 1 : leaves[leaf].count / 2
@@ -183,14 +190,15 @@ extension ListContent {
         counts = FenwickTree(leaves.map(\.count))
     }
 
-    private mutating func removeElement(_ leaf: Int, _ offset: Int) {
+    private mutating func removeFromLeaf(_ leaf: Int, atOffset offset: Int) {
         count -= 1
         leaves[leaf].remove(at: offset)
         counts.add(-1, at: leaf)
         let next = leaf + 1
         if leaves[leaf].isEmpty {
             leaves.remove(at: leaf)
-        } else if next < leaves.count, leaves[leaf].count + leaves[next].count <= ListContent.leafMaximum / 2
+        } else if next < leaves.count,
+            leaves[leaf].count + leaves[next].count <= ReplicatedList.leafMaximum / 2
         {
             leaves[leaf] += leaves[next]
             leaves.remove(at: next)
@@ -204,12 +212,13 @@ extension ListContent {
 extension [Mutation] {
     fileprivate mutating func appendInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
         // Remove the previous insertion before extending it, so that its elements aren't copied.
-        var run = takeInsertion(into: key, endingAt: index) ?? (index, [])
+        var run = popLastInsertion(into: key, endingAt: index) ?? (index, [])
         run.1.append(value)
         append(.insertElements(key, index: run.0, run.1))
     }
 
-    private mutating func takeInsertion(into key: ByteString, endingAt index: Int) -> (Int, [ByteString])? {
+    private mutating func popLastInsertion(into key: ByteString, endingAt index: Int) -> (Int, [ByteString])?
+    {
         guard case .insertElements(key, index: let start, let values)? = last, start + values.count == index
         else { return nil }
         removeLast()
@@ -249,7 +258,7 @@ struct FenwickTree: Sendable {
     }
 
     /// Returns the sum of the counts before `index`.
-    func prefixSum(_ index: Int) -> Int {
+    func prefixSum(before index: Int) -> Int {
         var sum = 0
         var end = index
         while end > 0 {
@@ -260,7 +269,7 @@ struct FenwickTree: Sendable {
     }
 
     /// Returns the position of the count that contains the `index`th item, and the item's offset within that count.
-    func locate(_ index: Int) -> (position: Int, offset: Int) {
+    func locateItem(at index: Int) -> (position: Int, offset: Int) {
         var position = 0
         var rest = index
         var step = 1

@@ -19,16 +19,16 @@
 
 import Primitives
 
-struct StateRecovery {
+struct StateLogRecovery {
     enum NextAction {
         case perform([DiskOperation])
-        case opened(Recovered, StateLogOpenResult)
+        case opened(RecoveredLog, StateLogOpenResult)
         case refused(StateLogError)
     }
 
     /// The state from which the writer continues.
-    struct Recovered: Equatable {
-        var segments: [StateSegment] = []
+    struct RecoveredLog: Equatable {
+        var segments: [StateLogSegment] = []
         /// The offset at which writing continues in the last segment, or nil if a new segment must be started.
         var end: Int?
         var next: UInt64 = 1
@@ -39,66 +39,66 @@ struct StateRecovery {
         var highestNumber: UInt64 = 0
     }
 
-    private enum Step {
+    private enum RecoveryStep {
         case listing
-        case headers([StateFile])
+        case headers([StateFileName])
         case snapshot(FrameReader, chunks: UInt64)
         case segment(FrameReader, cursor: UInt64, limit: UInt64?)
-        case tail(TailScan)
+        case tail(LogTailScanner)
         case finishing
     }
 
     private struct SegmentFile {
         var number: UInt64
-        var segment: StateSegment?
-        var file: String { StateFile.segment(number).name }
+        var segment: StateLogSegment?
+        var file: String { StateFileName.segment(number).name }
     }
 
     private let configuration: StateLogConfiguration
-    private var step = Step.listing
+    private var step = RecoveryStep.listing
     private var sizes: [String: Int] = [:]
     private var unreadable: Set<String> = []
-    private var marker: StateHeader?
+    private var marker: StateFileHeader?
     private var entries: [SegmentFile] = []
     /// The index in `entries` of the segment being read.
     private var index = 0
     /// The snapshots not yet used or rejected, with their sequence numbers and headers, oldest first.
-    private var snapshots: [(sequence: UInt64, header: StateHeader?)] = []
+    private var snapshots: [(sequence: UInt64, header: StateFileHeader?)] = []
     private var damagedFiles: [String] = []
-    private var snapshotDamage: StateDamage?
-    private var damage: StateDamage?
-    private var found = Recovered()
+    private var snapshotDamage: StateFileDamage?
+    private var damage: StateFileDamage?
+    private var found = RecoveredLog()
     private var tornBytes = 0
     /// The disk operations to perform before the log is opened.
     private var repairs: [DiskOperation] = []
 
     init(configuration: StateLogConfiguration) { self.configuration = configuration }
 
-    mutating func begin() -> [DiskOperation] { [.list] }
+    mutating func initialDiskOperations() -> [DiskOperation] { [.list] }
 
     /// Advances recovery with the outcome of the most recently requested disk job.
-    mutating func advance(_ outcome: DiskOutcome, _ effects: inout [StateLogEffect]) -> NextAction {
+    mutating func advance(_ outcome: DiskJobOutcome, _ effects: inout [StateLogEffect]) -> NextAction {
         if let failure = outcome.failure {
             return handleDiskFailure(failure, at: outcome.answers.count, &effects)
         }
         switch step {
-        case .listing: return readHeaders(of: outcome.answers)
+        case .listing: return readFileHeaders(listing: outcome.answers)
         case .headers(let files):
             if let refusal = classifyFiles(files, outcome.answers) { return .refused(refusal) }
             return readSnapshot(&effects)
         case .snapshot(var reader, let chunks):
-            _ = reader.add(outcome.lastBytes)
-            return continueReading(reader, chunks: chunks, &effects)
+            _ = reader.appendReadBytes(outcome.lastBytes)
+            return continueReadingSnapshot(reader, chunks: chunks, &effects)
         case .segment(var reader, let cursor, let limit):
-            let taken = reader.add(outcome.lastBytes)
+            let taken = reader.appendReadBytes(outcome.lastBytes)
             var writes: [DiskOperation] = []
             if rewritesCurrentSegment, !taken.bytes.isEmpty {
                 writes = [.write(file: reader.file, offset: taken.offset, taken.bytes)]
             }
-            return continueReading(reader, cursor: cursor, limit: limit, writes, &effects)
+            return continueReadingSegment(reader, cursor: cursor, limit: limit, writes, &effects)
         case .tail(var scan):
-            scan.add(outcome.lastBytes)
-            return continueReading(scan)
+            scan.appendReadBytes(outcome.lastBytes)
+            return continueTailScan(scan)
         case .finishing: return .opened(found, openResult)
         }
     }
@@ -117,27 +117,29 @@ struct StateRecovery {
 
 // MARK: - Scanning the directory
 
-extension StateRecovery {
-    private mutating func readHeaders(of answers: [DiskAnswer]) -> NextAction {
+extension StateLogRecovery {
+    private mutating func readFileHeaders(listing answers: [DiskOperationResult]) -> NextAction {
         if case .files(let files)? = answers.first {
             for file in files { sizes[file.name] = file.size }
         }
-        let files = sizes.keys.sorted().compactMap(StateFile.init(name:)).filter { file in
+        let files = sizes.keys.sorted().compactMap(StateFileName.init(name:)).filter { file in
             switch file {
             case .segment, .snapshot, .clean: !unreadable.contains(file.name)
             case .spare, .unfinishedSnapshot, .unfinishedClean, .damaged: false
             }
         }
         step = .headers(files)
-        return .perform(files.map { .read(file: $0.name, offset: 0, count: StateHeader.bytes) })
+        return .perform(files.map { .read(file: $0.name, offset: 0, count: StateFileHeader.bytes) })
     }
 
     /// Classifies the directory's files by name and header. Returns an error if a file belongs to another group of replicas.
     /// Numbers in file names have a fixed width, so sorting by name also sorts by number.
-    private mutating func classifyFiles(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogError? {
-        var headers: [String: StateHeader] = [:]
+    private mutating func classifyFiles(_ files: [StateFileName], _ answers: [DiskOperationResult])
+        -> StateLogError?
+    {
+        var headers: [String: StateFileHeader] = [:]
         for (file, answer) in zip(files, answers) {
-            guard case .bytes(let bytes) = answer, let header = StateHeader(bytes) else { continue }
+            guard case .bytes(let bytes) = answer, let header = StateFileHeader(bytes) else { continue }
             guard header.group == configuration.group else {
                 return .foreignGroup(file: file.name, header.group)
             }
@@ -145,11 +147,11 @@ extension StateRecovery {
         }
         for name in sizes.keys.sorted() {
             let header = headers[name]
-            switch StateFile(name: name) {
+            switch StateFileName(name: name) {
             case .segment(let number)?:
                 let isOwn = header?.kind == .segment && header?.number == number
                 entries.append(
-                    SegmentFile(number: number, segment: isOwn ? header.map(StateSegment.init) : nil))
+                    SegmentFile(number: number, segment: isOwn ? header.map(StateLogSegment.init) : nil))
                 found.highestNumber = max(found.highestNumber, number)
             case .snapshot(let sequence)?:
                 let isOwn = header?.kind == .snapshot && header?.sequence == sequence
@@ -159,7 +161,7 @@ extension StateRecovery {
                 repairs.append(.remove(file: name))
             case .unfinishedSnapshot?, .unfinishedClean?: repairs.append(.remove(file: name))
             case .damaged(let name)?:
-                if case .segment(let number)? = StateFile(name: name) {
+                if case .segment(let number)? = StateFileName(name: name) {
                     found.highestNumber = max(found.highestNumber, number)
                 }
             case .spare?, nil: break
@@ -177,7 +179,7 @@ extension StateRecovery {
         switch step {
         case .headers(let files) where operation < files.count:
             unreadable.insert(files[operation].name)
-            return readHeaders(of: [])
+            return readFileHeaders(listing: [])
         case .snapshot(let reader, _): return rejectSnapshot(reader.offset, failure.detail, &effects)
         case .segment(let reader, let cursor, _) where !rewritesCurrentSegment:
             return handleDamage(reader.file, reader.offset, cursor, failure.detail)
@@ -188,30 +190,30 @@ extension StateRecovery {
 
 // MARK: - Snapshots
 
-extension StateRecovery {
+extension StateLogRecovery {
     private mutating func readSnapshot(_ effects: inout [StateLogEffect]) -> NextAction {
         guard let newest = snapshots.last else { return readLog(&effects) }
-        let file = StateFile.snapshot(newest.sequence).name
+        let file = StateFileName.snapshot(newest.sequence).name
         guard let header = newest.header else {
             return rejectSnapshot(0, "invalid header", &effects)
         }
         let reader = FrameReader(
-            file: file, seed: header.seed, from: StateHeader.bytes, to: sizes[file] ?? 0)
-        return continueReading(reader, chunks: 0, &effects)
+            file: file, seed: header.seed, from: StateFileHeader.bytes, to: sizes[file] ?? 0)
+        return continueReadingSnapshot(reader, chunks: 0, &effects)
     }
 
-    private mutating func continueReading(
+    private mutating func continueReadingSnapshot(
         _ reader: FrameReader, chunks: UInt64, _ effects: inout [StateLogEffect]
     ) -> NextAction {
         var reader = reader
         var chunks = chunks
         while true {
-            switch reader.next(sequence: chunks) {
-            case .frame(let frame) where frame.type == StateFrame.chunkType:
+            switch reader.nextFrame(expectedSequence: chunks) {
+            case .frame(let frame) where frame.type == StateFileFrame.chunkType:
                 effects.append(.chunk(frame.payload))
                 chunks += 1
             case .frame(let frame):
-                guard frame.type == StateFrame.endType, reader.offset == reader.end else {
+                guard frame.type == StateFileFrame.endType, reader.offset == reader.end else {
                     return rejectSnapshot(reader.offset, "missing or misplaced end marker", &effects)
                 }
                 let sequence = snapshots.removeLast().sequence
@@ -234,8 +236,8 @@ extension StateRecovery {
         _ offset: Int, _ reason: String, _ effects: inout [StateLogEffect]
     ) -> NextAction {
         let sequence = snapshots.removeLast().sequence
-        let file = StateFile.snapshot(sequence).name
-        let damage = StateDamage(file: file, offset: offset, sequence: sequence, reason: reason)
+        let file = StateFileName.snapshot(sequence).name
+        let damage = StateFileDamage(file: file, offset: offset, sequence: sequence, reason: reason)
         snapshotDamage = snapshotDamage ?? damage
         damagedFiles.append(file)
         effects.append(.forget)
@@ -245,7 +247,7 @@ extension StateRecovery {
 
 // MARK: - Reading segments
 
-extension StateRecovery {
+extension StateLogRecovery {
     private mutating func readLog(_ effects: inout [StateLogEffect]) -> NextAction {
         while index < entries.count {
             let following = entries[(index + 1)...].lazy.compactMap(\.segment).first?.first
@@ -265,13 +267,13 @@ extension StateRecovery {
         }
         if let snapshotDamage, found.snapshot == 0, entries.isEmpty { return handleDamage(snapshotDamage) }
         if entries.isEmpty, found.snapshot > 0, marker?.number != 0 {
-            return handleDamage(StateFile.segmentPrefix, 0, found.next, "the log has no segments")
+            return handleDamage(StateFileName.segmentPrefix, 0, found.next, "the log has no segments")
         }
-        return finish()
+        return finishRecovery()
     }
 
     private mutating func readSegment(
-        _ segment: StateSegment, limit: UInt64?, _ effects: inout [StateLogEffect]
+        _ segment: StateLogSegment, limit: UInt64?, _ effects: inout [StateLogEffect]
     ) -> NextAction {
         let isLast = index == entries.count - 1
         var end = sizes[segment.file] ?? 0
@@ -283,25 +285,25 @@ extension StateRecovery {
             end = Int(clamping: marker.size)
         }
         let reader = FrameReader(
-            file: segment.file, seed: segment.seed, from: StateSegment.sectorBytes, to: end)
+            file: segment.file, seed: segment.seed, from: StateLogSegment.sectorBytes, to: end)
         var writes: [DiskOperation] = []
         if rewritesCurrentSegment {
-            let header = StateHeader(
+            let header = StateFileHeader(
                 kind: .segment, size: UInt64(segment.size), group: configuration.group,
                 number: segment.number, sequence: segment.first)
             writes = [.write(file: segment.file, offset: 0, header.encoded())]
         }
-        return continueReading(reader, cursor: segment.first, limit: limit, writes, &effects)
+        return continueReadingSegment(reader, cursor: segment.first, limit: limit, writes, &effects)
     }
 
-    private mutating func continueReading(
+    private mutating func continueReadingSegment(
         _ reader: FrameReader, cursor: UInt64, limit: UInt64?, _ writes: [DiskOperation],
         _ effects: inout [StateLogEffect]
     ) -> NextAction {
         var reader = reader
         var cursor = cursor
         while cursor != limit {
-            switch reader.next(sequence: cursor) {
+            switch reader.nextFrame(expectedSequence: cursor) {
             case .frame(let frame):
                 if cursor >= found.next {
                     effects.append(.record(sequence: cursor, type: frame.type, payload: frame.payload))
@@ -312,7 +314,7 @@ extension StateRecovery {
                 step = .segment(reader, cursor: cursor, limit: limit)
                 return .perform(writes + [reader.nextReadOperation])
             case .invalid, .end:
-                return endSegment(reader, cursor: cursor, writes, &effects)
+                return handleEndOfValidFrames(reader, cursor: cursor, writes, &effects)
             }
         }
         index += 1
@@ -321,7 +323,7 @@ extension StateRecovery {
 
     /// Handles a segment whose valid frames end at `reader.offset`, before record `cursor`. That is damage if a later segment
     /// exists, and otherwise may be the end of the log.
-    private mutating func endSegment(
+    private mutating func handleEndOfValidFrames(
         _ reader: FrameReader, cursor: UInt64, _ writes: [DiskOperation], _ effects: inout [StateLogEffect]
     ) -> NextAction {
         guard index == entries.count - 1 else {
@@ -337,21 +339,21 @@ extension StateRecovery {
                     reader.file, reader.offset, cursor,
                     "the log was closed cleanly after record \(marker.sequence)")
             }
-            return finish()
+            return finishRecovery()
         }
         // Also rewrite the frames of the last read in place. Passing the reader no new input returns their raw bytes.
         var reader = reader
-        let taken = reader.add([])
+        let taken = reader.appendReadBytes([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
-        let scan = TailScan(
+        let scan = LogTailScanner(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: cursor)
         step = .tail(scan)
         return .perform(writes + [scan.nextReadOperation])
     }
 
-    private mutating func continueReading(_ scan: TailScan) -> NextAction {
+    private mutating func continueTailScan(_ scan: LogTailScanner) -> NextAction {
         var scan = scan
-        switch scan.next() {
+        switch scan.scanBufferedBytes() {
         case .needsMore:
             step = .tail(scan)
             return .perform([scan.nextReadOperation])
@@ -363,10 +365,10 @@ extension StateRecovery {
         case .torn(let deadEnd):
             tornBytes = deadEnd - scan.from
             // Also zero the invalid frame's header. If a read error made the frame look invalid, it could otherwise appear valid later.
-            let end = min(max(deadEnd, scan.from + StateFrame.headBytes), sizes[scan.file] ?? 0)
+            let end = min(max(deadEnd, scan.from + StateFileFrame.headBytes), sizes[scan.file] ?? 0)
             repairs += zeroingWrites(scan.file, from: scan.from, to: end)
             repairs.append(.sync(file: scan.file))
-            return finish()
+            return finishRecovery()
         }
     }
 
@@ -380,18 +382,18 @@ extension StateRecovery {
 
 // MARK: - Finishing recovery
 
-extension StateRecovery {
+extension StateLogRecovery {
     private mutating func handleDamage(
         _ file: String, _ offset: Int, _ sequence: UInt64, _ reason: String
     ) -> NextAction {
         handleDamage(
             snapshotDamage
-                ?? StateDamage(
+                ?? StateFileDamage(
                     file: file, offset: offset, sequence: max(sequence, found.next), reason: reason))
     }
 
     /// Fails the recovery or, under `RepairPolicy.keepPrefix`, keeps the records before the damage.
-    private mutating func handleDamage(_ damage: StateDamage) -> NextAction {
+    private mutating func handleDamage(_ damage: StateFileDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
         // Keep the current segment if it may have records before the damage.
@@ -400,22 +402,22 @@ extension StateRecovery {
         damagedFiles += lost
         entries.removeLast(lost.count)
         found.end = nil
-        return finish()
+        return finishRecovery()
     }
 
-    private mutating func finish() -> NextAction {
+    private mutating func finishRecovery() -> NextAction {
         found.segments = entries.compactMap(\.segment)
         // Rename segments with unreadable headers too. A newer snapshot or segment supersedes them, so they aren't needed.
         damagedFiles += entries.filter { $0.segment == nil }.map(\.file)
         let renames = damagedFiles.map {
-            DiskOperation.rename(from: $0, to: StateFile.damaged($0).name)
+            DiskOperation.rename(from: $0, to: StateFileName.damaged($0).name)
         }
         step = .finishing
         return .perform(repairs + renames + [.syncDirectory])
     }
 }
 
-extension DiskOutcome {
+extension DiskJobOutcome {
     /// The bytes that the job's last operation has read.
     fileprivate var lastBytes: [UInt8] {
         guard case .bytes(let bytes)? = answers.last else { return [] }

@@ -11,7 +11,7 @@
 import Primitives
 
 /// A client's CLIENT TRACKING options.
-struct TrackingOptions {
+struct ClientTrackingOptions {
     enum TrackingMode {
         /// Every key that the client reads is tracked.
         case everything
@@ -45,7 +45,7 @@ struct TrackingOptions {
     }
 }
 
-struct TrackingTable {
+struct ClientTrackingTable {
     /// The clients that have read each key, sorted so that they are notified in a deterministic order.
     private var readers: HashTable<[ClientID]>
     private var prefixes: HashTable<[ClientID]>
@@ -69,7 +69,7 @@ struct TrackingTable {
 
     // MARK: Tracking clients
 
-    mutating func add(_ client: ClientID, prefixes added: [ByteString]) {
+    mutating func addClient(_ client: ClientID, prefixes added: [ByteString]) {
         if !clients.contains(client) { clients.append(client) }
         for prefix in added {
             while lengths.count <= prefix.count { lengths.append(0) }
@@ -79,7 +79,7 @@ struct TrackingTable {
     }
 
     /// Removes a client and its prefixes. The keys that it has read stay in the table until they change or no tracking client is left.
-    mutating func remove(_ client: ClientID, prefixes removed: [ByteString]) {
+    mutating func removeClient(_ client: ClientID, prefixes removed: [ByteString]) {
         clients.removeAll { $0 == client }
         for prefix in removed {
             let rest = (prefixes[prefix] ?? []).filter { $0 != client }
@@ -94,7 +94,7 @@ struct TrackingTable {
 
     // MARK: Keys
 
-    mutating func track(_ client: ClientID, reads key: ByteString) {
+    mutating func recordRead(by client: ClientID, of key: ByteString) {
         guard let index = readers.index(of: key) else {
             readers.insert(key, [client])
             itemCount += 1
@@ -119,7 +119,7 @@ struct TrackingTable {
     }
 
     /// The broadcasting clients with a prefix that matches this key.
-    func listeners(to key: ByteString) -> [ClientID] {
+    func broadcastClients(matching key: ByteString) -> [ClientID] {
         var found: [ClientID] = []
         for length in lengths.indices where lengths[length] > 0 && length <= key.count {
             found += prefixes[ByteString(Array(key.bytes.prefix(length)))] ?? []
@@ -128,7 +128,7 @@ struct TrackingTable {
     }
 
     /// Returns a key to evict, chosen round-robin, or nil if the table is within its limits.
-    mutating func keyToEvict(keys most: Int) -> ByteString? {
+    mutating func nextKeyToEvict(maximumKeyCount most: Int) -> ByteString? {
         let bytes = readers.keyBytes + readers.count * Limits.trackedKeyBytes + itemCount * 8
         guard most > 0 && readers.count > most || bytes > bytesMaximum, !readers.isEmpty else {
             return nil
@@ -140,7 +140,7 @@ struct TrackingTable {
 
 extension [ClientID] {
     /// Returns the first index whose element satisfies `isBehind`, by binary search.
-    fileprivate func partitioningIndex(_ isBehind: (ClientID) -> Bool) -> Int {
+    fileprivate func partitioningIndex(where isBehind: (ClientID) -> Bool) -> Int {
         var low = 0
         var high = count
         while low < high {

@@ -2,7 +2,7 @@
 
 import Primitives
 
-struct AccessUser {
+struct ACLUser {
     private(set) var isOn = false
     private(set) var needsNoPassword = false
     /// The flag `sanitize-payload` or `skip-sanitize-payload`, if one was set. The flag is only reported back, and has no effect.
@@ -10,11 +10,11 @@ struct AccessUser {
     /// The SHA-256 hashes of the passwords, in hexadecimal.
     private(set) var passwords: [ByteString] = []
     /// The root selector, followed by those given in parentheses. A call is allowed if a single selector allows all of it.
-    private(set) var selectors = [AccessSelector()]
+    private(set) var selectors = [ACLSelector()]
 
     static let defaultName: ByteString = "default"
     /// The initial definition of the default user, which allows everything without a password.
-    static let unrestricted = AccessUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
+    static let unrestricted = ACLUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
 
     /// Whether the user is enabled and needs no password. If this holds for the default user, connections need no AUTH.
     var allowsPasswordlessLogin: Bool { isOn && needsNoPassword }
@@ -37,16 +37,16 @@ struct AccessUser {
     /// it is in parentheses. Any other invalid rule results in a user without permissions.
     init(stored rules: [ByteString]) {
         for rule in rules {
-            do { try apply(rule) } catch {
+            do { try applyRule(rule) } catch {
                 if case .unknown = error, rule.first != UInt8(ascii: "(") { continue }
-                self = AccessUser()
+                self = ACLUser()
                 return
             }
         }
     }
 
     /// Applies the arguments of ACL SETUSER. A selector in parentheses may span several arguments.
-    mutating func apply(_ words: ArraySlice<ByteString>) throws(RedisError) {
+    mutating func applyRules(_ words: ArraySlice<ByteString>) throws(RedisError) {
         var words = words
         while let first = words.popFirst() {
             var rule = first
@@ -56,13 +56,13 @@ struct AccessUser {
                 }
                 rule = [rule, next].joinedWithSpaces
             }
-            do { try apply(rule) } catch {
+            do { try applyRule(rule) } catch {
                 throw RedisError("Error in ACL SETUSER modifier '", rule, "': " + error.text)
             }
         }
     }
 
-    private mutating func apply(_ rule: ByteString) throws(AccessRuleError) {
+    private mutating func applyRule(_ rule: ByteString) throws(ACLRuleError) {
         let rest = Array(rule.bytes.dropFirst())
         switch (rule.lowercased.text, Unicode.Scalar(rule.first ?? 0)) {
         case ("", _): break
@@ -76,24 +76,28 @@ struct AccessUser {
             passwords = []
         case ("sanitize-payload", _), ("skip-sanitize-payload", _): sanitizing = rule.lowercased
         case ("clearselectors", _): selectors = [selectors[0]]
-        case ("reset", _): self = AccessUser()
-        case (_, ">"): addPasswordHash(AccessUser.digest(rest))
-        case (_, "#"): addPasswordHash(try AccessUser.validatedHash(rest))
-        case (_, "<"): try removePasswordHash(AccessUser.digest(rest))
-        case (_, "!"): try removePasswordHash(try AccessUser.validatedHash(rest))
+        case ("reset", _): self = ACLUser()
+        case (_, ">"): addPasswordHash(ACLUser.passwordHash(rest))
+        case (_, "#"): addPasswordHash(try ACLUser.validatedPasswordHash(rest))
+        case (_, "<"): try removePasswordHash(ACLUser.passwordHash(rest))
+        case (_, "!"): try removePasswordHash(try ACLUser.validatedPasswordHash(rest))
         case (_, "(") where rest.last == UInt8(ascii: ")"):
-            var selector = AccessSelector()
-            for word in rest.dropLast().split(separator: 32) { try selector.apply(ByteString(Array(word))) }
+            var selector = ACLSelector()
+            for word in rest.dropLast().split(separator: 32) {
+                try selector.applyRule(ByteString(Array(word)))
+            }
             selectors.append(selector)
-        default: try selectors[0].apply(rule)
+        default: try selectors[0].applyRule(rule)
         }
     }
 
     // MARK: Passwords
 
-    private static func digest(_ password: [UInt8]) -> ByteString { ByteString(SHA.sha256(password).hex) }
+    private static func passwordHash(_ password: [UInt8]) -> ByteString {
+        ByteString(SHA.sha256(password).hex)
+    }
 
-    private static func validatedHash(_ digits: [UInt8]) throws(AccessRuleError) -> ByteString {
+    private static func validatedPasswordHash(_ digits: [UInt8]) throws(ACLRuleError) -> ByteString {
         guard digits.count == 64, digits.allSatisfy({ 48...57 ~= $0 || 97...102 ~= $0 }) else {
             throw .badHash
         }
@@ -105,18 +109,18 @@ struct AccessUser {
         if !passwords.contains(hash) { passwords.append(hash) }
     }
 
-    private mutating func removePasswordHash(_ hash: ByteString) throws(AccessRuleError) {
+    private mutating func removePasswordHash(_ hash: ByteString) throws(ACLRuleError) {
         guard let index = passwords.firstIndex(of: hash) else { throw .noSuchPassword }
         passwords.remove(at: index)
     }
 
     mutating func requirePassword(_ password: ByteString) {
-        (needsNoPassword, passwords) = (false, [AccessUser.digest(password.bytes)])
+        (needsNoPassword, passwords) = (false, [ACLUser.passwordHash(password.bytes)])
     }
 
     /// Returns whether the user can log in with `password`. The hashes are compared in constant time.
-    func accepts(_ password: ByteString) -> Bool {
-        let digest = AccessUser.digest(password.bytes).bytes
+    func acceptsPassword(_ password: ByteString) -> Bool {
+        let digest = ACLUser.passwordHash(password.bytes).bytes
         let isKnown = passwords.contains { zip($0.bytes, digest).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0 }
         return isOn && (needsNoPassword || isKnown)
     }
@@ -124,8 +128,8 @@ struct AccessUser {
     // MARK: Permission checks
 
     /// Returns nil if any selector allows the call, and otherwise the denial at the highest argument position.
-    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
-        var furthest: AccessDenial?
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
+        var furthest: ACLDenial?
         for selector in selectors {
             guard let denial = selector.denial(of: command, words) else { return nil }
             if denial.position > furthest?.position ?? -1 { furthest = denial }

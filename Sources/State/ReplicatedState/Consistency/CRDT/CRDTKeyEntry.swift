@@ -2,19 +2,19 @@
 ///
 /// Most keys are a single string without concurrent writes, and are stored inline as `plain`. Other contents are stored behind a
 /// reference, which is copied on write while a copy of the store (a snapshot) still holds it.
-struct Entry: Sendable {
+struct CRDTKeyEntry: Sendable {
     private enum Storage {
         case nothing
-        case plain(Register<ByteString>)
+        case plain(TimestampedValue<ByteString>)
         case boxed(Box)
     }
 
     private var storage = Storage.nothing
 
     init() {}
-    init(_ register: Register<ByteString>) { storage = .plain(register) }
+    init(_ register: TimestampedValue<ByteString>) { storage = .plain(register) }
 
-    var plainRegister: Register<ByteString>? {
+    var plainRegister: TimestampedValue<ByteString>? {
         if case .plain(let register) = storage { register } else { nil }
     }
     private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
@@ -22,17 +22,17 @@ struct Entry: Sendable {
     /// A key's contents. Each data type has a separate part, because replicas may concurrently give the key different types. Only
     /// one type is visible to clients.
     struct Contents: Sendable {
-        var string: Cell<ByteString>?
-        var hash = CellCollection<ByteString>()
-        var list = ListContent()
-        var members = CellCollection<Presence>()
-        var scores = CellCollection<Score>()
+        var string: CRDTCell<ByteString>?
+        var hash = CRDTCellCollection<ByteString>()
+        var list = ReplicatedList()
+        var members = CRDTCellCollection<SetMemberPresence>()
+        var scores = CRDTCellCollection<SortedSetScore>()
         /// A stream's entries by their ids.
-        var entries = CellCollection<ByteString>()
-        var expiry: Cell<Expiry>?
+        var entries = CRDTCellCollection<ByteString>()
+        var expiry: CRDTCell<KeyExpiry>?
         /// The expiry time at which the local keyspace removed the key; nil unless the key has expired locally. The replica that
         /// set this expiry is responsible for replicating the deletion.
-        var hiddenAt: Expiry?
+        var hiddenAt: KeyExpiry?
     }
 
     private final class Box: @unchecked Sendable {
@@ -52,20 +52,20 @@ struct Entry: Sendable {
     }
 
     mutating func modifyContents<Result>(_ body: (inout Contents) -> Result) -> Result {
-        var box = takeBox()
+        var box = takeContentsBox()
         if !isKnownUniquelyReferenced(&box) { box = Box(box.contents) }
         let result = body(&box.contents)
         storage = box.contents.asPlain.map { .plain($0) } ?? .boxed(box)
         return result
     }
 
-    private mutating func takeBox() -> Box {
+    private mutating func takeContentsBox() -> Box {
         defer { storage = .nothing }
         return box ?? Box(contents)
     }
 
     /// Returns whether both entries share the same box, or hold plain values that the same change wrote.
-    func isSame(as other: Entry) -> Bool {
+    func isSameVersion(as other: CRDTKeyEntry) -> Bool {
         if let box { return box === other.box }
         return plainRegister != nil && plainRegister?.dot == other.plainRegister?.dot && other.box == nil
     }
@@ -73,13 +73,13 @@ struct Entry: Sendable {
     var isEmpty: Bool { box.map { $0.contents.isEmpty } ?? (plainRegister == nil) }
 
     /// The data type that is visible to clients; nil if the key has no visible contents.
-    var kind: ContentKind? { box.map { $0.contents.kind } ?? (plainRegister == nil ? nil : .string) }
+    var kind: RedisDataType? { box.map { $0.contents.kind } ?? (plainRegister == nil ? nil : .string) }
 
     var isExpiredLocally: Bool { box?.contents.hiddenAt != nil }
 }
 
-extension Entry.Contents {
-    var kind: ContentKind? {
+extension CRDTKeyEntry.Contents {
+    var kind: RedisDataType? {
         if string?.isVisible ?? false { return .string }
         if hash.visibleCount > 0 { return .hash }
         if !list.isEmpty { return .list }
@@ -101,26 +101,26 @@ extension Entry.Contents {
             || (string?.parts.sums.contains { $0.isFullyRemoved } ?? false)
     }
 
-    fileprivate var asPlain: Register<ByteString>? {
+    fileprivate var asPlain: TimestampedValue<ByteString>? {
         guard case .one(let register)? = string, expiry == nil, hiddenAt == nil, hash.isEmpty, list.isEmpty,
             members.isEmpty, scores.isEmpty, entries.isEmpty
         else { return nil }
         return register
     }
 
-    func visibleExpiry(_ replicas: ReplicaTable) -> Expiry {
+    func visibleExpiry(_ replicas: ReplicaTable) -> KeyExpiry {
         kind == nil ? .never : expiry?.winningRegister(replicas)?.value ?? .never
     }
 
     /// Returns the current state of all the key's increment sums, for an operation that removes them.
-    func resets(_ replicas: ReplicaTable) -> [ObservedSum] {
-        (string?.resets(replicas) ?? []) + hash.resets(replicas) + scores.resets(replicas)
+    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
+        (string?.observedSums(replicas) ?? []) + hash.observedSums(replicas) + scores.observedSums(replicas)
     }
 }
 
 // MARK: - Dots (change ids)
 
-extension Entry {
+extension CRDTKeyEntry {
     /// Calls `body` for every dot (change id) that the entry holds, possibly more than once for the same dot.
     func forEachDot(_ body: (LocalDot) -> Void) {
         if let plainRegister { return body(plainRegister.dot) }
@@ -138,7 +138,7 @@ extension Entry {
     }
 }
 
-extension Cell {
+extension CRDTCell {
     func forEachDot(_ body: (LocalDot) -> Void) {
         switch self {
         case .one(let register): body(register.dot)

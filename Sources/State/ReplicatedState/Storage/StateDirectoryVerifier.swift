@@ -1,6 +1,6 @@
 // Reads and checks every file in a state's directory without changing anything, for `mesh state verify`.
 
-package struct StateReport: Hashable, Sendable {
+package struct StateVerificationReport: Hashable, Sendable {
     package struct File: Hashable, Sendable {
         package var name: String
         package var bytes: Int
@@ -12,7 +12,7 @@ package struct StateReport: Hashable, Sendable {
         package var fault: String?
     }
 
-    package var group: StateGroup?
+    package var group: StateGroupID?
     package var files: [File] = []
     /// The names of unrelated files, and of files that were set aside as damaged.
     package var others: [String] = []
@@ -23,7 +23,7 @@ package struct StateReport: Hashable, Sendable {
 }
 
 /// A log's records, and the snapshot before them.
-package struct StateContents: Sendable {
+package struct StateLogContents: Sendable {
     package struct Record: Hashable, Sendable {
         package var sequence: UInt64
         package var type: UInt8
@@ -36,26 +36,26 @@ package struct StateContents: Sendable {
         }
     }
 
-    package var group: StateGroup
+    package var group: StateGroupID
     package var chunks: [[UInt8]] = []
     package var records: [Record] = []
 
-    package init(group: StateGroup) { self.group = group }
+    package init(group: StateGroupID) { self.group = group }
 }
 
-package struct StateVerifier {
-    private let perform: (DiskOperation) throws(DiskFailure) -> DiskAnswer
-    private var report = StateReport()
+package struct StateDirectoryVerifier {
+    private let perform: (DiskOperation) throws(DiskFailure) -> DiskOperationResult
+    private var report = StateVerificationReport()
 
-    private init(_ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer) {
+    private init(_ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskOperationResult) {
         self.perform = perform
     }
 
     /// Checks all files of a state's directory. `perform` executes disk operations, and is given only lists and reads.
-    package static func report(
-        _ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer
-    ) throws(DiskFailure) -> StateReport {
-        var verifier = StateVerifier(perform)
+    package static func verifyDirectory(
+        using perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskOperationResult
+    ) throws(DiskFailure) -> StateVerificationReport {
+        var verifier = StateDirectoryVerifier(perform)
         guard case .files(let files) = try perform(.list) else { return verifier.report }
         for file in files.sorted(by: { $0.name < $1.name }) { verifier.verify(file) }
         if let group = verifier.report.group { verifier.dryRunRecovery(group) }
@@ -63,19 +63,21 @@ package struct StateVerifier {
     }
 
     /// Reads the contents for an export, without changing any file.
-    package static func contents(
-        _ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer
-    ) throws(StateLogError) -> StateContents {
-        let report: StateReport
-        do { report = try StateVerifier.report(perform) } catch { throw .disk(error) }
+    package static func readContents(
+        using perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskOperationResult
+    ) throws(StateLogError) -> StateLogContents {
+        let report: StateVerificationReport
+        do { report = try StateDirectoryVerifier.verifyDirectory(using: perform) } catch {
+            throw .disk(error)
+        }
         guard let group = report.group else {
             throw .disk(DiskFailure(.failed, detail: "the directory contains no state"))
         }
-        var (verifier, contents) = (StateVerifier(perform), StateContents(group: group))
+        var (verifier, contents) = (StateDirectoryVerifier(perform), StateLogContents(group: group))
         verifier.dryRunRecovery(group) { effect in
             switch effect {
             case .chunk(let chunk): contents.chunks.append(chunk)
-            case .forget: contents = StateContents(group: group)
+            case .forget: contents = StateLogContents(group: group)
             case .record(let sequence, let type, let payload):
                 contents.records.append(.init(sequence: sequence, type: type, payload: payload))
             default: break
@@ -85,30 +87,36 @@ package struct StateVerifier {
         return contents
     }
 
-    private mutating func verify(_ file: DiskFile) {
-        switch StateFile(name: file.name) {
+    private mutating func verify(_ file: DiskFileInfo) {
+        switch StateFileName(name: file.name) {
         case .segment(let number)?:
-            verify(file, from: StateSegment.sectorBytes) { $0.kind == .segment && $0.number == number }
+            verifyFrames(in: file, from: StateLogSegment.sectorBytes) {
+                $0.kind == .segment && $0.number == number
+            }
         case .snapshot(let sequence)?:
-            verify(file, from: StateHeader.bytes) { $0.kind == .snapshot && $0.sequence == sequence }
-        case .clean?: report.wasClosedInOrder = header(of: file.name)?.kind == .clean
+            verifyFrames(in: file, from: StateFileHeader.bytes) {
+                $0.kind == .snapshot && $0.sequence == sequence
+            }
+        case .clean?: report.wasClosedInOrder = readHeader(of: file.name)?.kind == .clean
         case .spare?, .unfinishedSnapshot?, .unfinishedClean?: break
         case .damaged?, nil: report.others.append(file.name)
         }
     }
 
-    private func header(of file: String) -> StateHeader? {
+    private func readHeader(of file: String) -> StateFileHeader? {
         guard
             case .bytes(let bytes)? = try? perform(
-                .read(file: file, offset: 0, count: StateHeader.bytes))
+                .read(file: file, offset: 0, count: StateFileHeader.bytes))
         else { return nil }
-        return StateHeader(bytes)
+        return StateFileHeader(bytes)
     }
 
-    private mutating func verify(_ file: DiskFile, from start: Int, _ isOwn: (StateHeader) -> Bool) {
-        var result = StateReport.File(name: file.name, bytes: file.size)
+    private mutating func verifyFrames(
+        in file: DiskFileInfo, from start: Int, isExpectedHeader isOwn: (StateFileHeader) -> Bool
+    ) {
+        var result = StateVerificationReport.File(name: file.name, bytes: file.size)
         defer { report.files.append(result) }
-        guard let header = header(of: file.name), isOwn(header) else {
+        guard let header = readHeader(of: file.name), isOwn(header) else {
             result.fault = "invalid header"
             return
         }
@@ -118,16 +126,16 @@ package struct StateVerifier {
         var next = isSnapshot ? 0 : header.sequence
         var isEnded = false
         while true {
-            switch reader.next(sequence: next) {
+            switch reader.nextFrame(expectedSequence: next) {
             case .frame(let frame):
                 result.frames += 1
                 next &+= 1
-                isEnded = frame.type == StateFrame.endType
+                isEnded = frame.type == StateFileFrame.endType
                 if isEnded, reader.offset == reader.end { break }
                 continue
             case .needsMore:
                 if case .bytes(let bytes)? = try? perform(reader.nextReadOperation) {
-                    _ = reader.add(bytes)
+                    _ = reader.appendReadBytes(bytes)
                     continue
                 }
                 result.fault = "read error at byte \(reader.offset)"
@@ -143,20 +151,22 @@ package struct StateVerifier {
         } else if next > header.sequence {
             result.records = header.sequence...(next &- 1)
         }
-        if !isSnapshot, result.fault == nil { result.fault = tailFault(behind: reader, missing: next) }
+        if !isSnapshot, result.fault == nil {
+            result.fault = tailFaultDescription(after: reader, missingSequence: next)
+        }
     }
 
     /// Checks a segment's tail, and returns a description of any fault. Zeros and old data in a recycled segment aren't faults.
-    private func tailFault(behind reader: FrameReader, missing: UInt64) -> String? {
-        var scan = TailScan(
+    private func tailFaultDescription(after reader: FrameReader, missingSequence missing: UInt64) -> String? {
+        var scan = LogTailScanner(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: missing)
         while true {
-            switch scan.next() {
+            switch scan.scanBufferedBytes() {
             case .needsMore:
                 guard case .bytes(let bytes)? = try? perform(scan.nextReadOperation) else {
                     return "read error after byte \(reader.offset)"
                 }
-                scan.add(bytes)
+                scan.appendReadBytes(bytes)
             case .corrupt(let frame, let offset):
                 return "record \(missing) isn't valid at byte \(reader.offset), "
                     + "and was durable when record \(frame.sequence) was written, at byte \(offset)"
@@ -169,10 +179,11 @@ package struct StateVerifier {
     }
 
     /// Runs the sidecar's recovery as a dry run, skipping all operations that would change the disk.
-    private mutating func dryRunRecovery(_ group: StateGroup, _ visit: (StateLogEffect) -> Void = { _ in }) {
-        var recovery = StateRecovery(configuration: StateLogConfiguration(group: group))
+    private mutating func dryRunRecovery(_ group: StateGroupID, _ visit: (StateLogEffect) -> Void = { _ in })
+    {
+        var recovery = StateLogRecovery(configuration: StateLogConfiguration(group: group))
         var effects: [StateLogEffect] = []
-        var operations = recovery.begin()
+        var operations = recovery.initialDiskOperations()
         while true {
             switch recovery.advance(performReadsOnly(operations), &effects) {
             case .perform(let next): operations = next
@@ -189,17 +200,17 @@ package struct StateVerifier {
         }
     }
 
-    private func performReadsOnly(_ operations: [DiskOperation]) -> DiskOutcome {
-        var outcome = DiskOutcome(job: DiskJobID(number: 0), answers: [])
+    private func performReadsOnly(_ operations: [DiskOperation]) -> DiskJobOutcome {
+        var outcome = DiskJobOutcome(job: DiskJobID(number: 0), answers: [])
         do {
-            for operation in operations { outcome.answers.append(try answer(operation)) }
+            for operation in operations { outcome.answers.append(try performIfReadOnly(operation)) }
         } catch {
             outcome.failure = error
         }
         return outcome
     }
 
-    private func answer(_ operation: DiskOperation) throws(DiskFailure) -> DiskAnswer {
+    private func performIfReadOnly(_ operation: DiskOperation) throws(DiskFailure) -> DiskOperationResult {
         switch operation {
         case .list, .read: try perform(operation)
         case .write, .preallocate, .sync, .rename, .remove, .syncDirectory: .done

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct WaitingClients {
+package struct ClientsWaitingForScript {
     fileprivate let clients: [ClientID: StateClient]
     /// The client that is running the script, whose output is in the keyspace's reply buffer.
     fileprivate let current: ClientID
@@ -21,7 +21,9 @@ package struct WaitingClients {
     /// Returns the number and total size of the leading requests in an idle client's input that can be answered BUSY.
     ///
     /// A transaction is rejected entirely or not at all, because after a rejected MULTI its commands would run outside of it.
-    package static func rejectableRequests(in input: UnsafeRawBufferPointer) -> (requests: Int, bytes: Int) {
+    package static func requestsToRejectAsBusy(in input: UnsafeRawBufferPointer) -> (
+        requests: Int, bytes: Int
+    ) {
         var parser = RequestParser()
         parser.append(input)
         var found: (requests: Int, bytes: Int) = (0, 0)
@@ -41,7 +43,9 @@ package struct WaitingClients {
 }
 
 extension StateServer {
-    var waitingClients: WaitingClients { WaitingClients(clients: clients, current: current.id) }
+    var waitingClients: ClientsWaitingForScript {
+        ClientsWaitingForScript(clients: clients, current: current.id)
+    }
 }
 
 extension Limits {

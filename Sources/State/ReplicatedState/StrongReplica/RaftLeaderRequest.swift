@@ -4,7 +4,7 @@ import Primitives
 
 /// A request to the Raft leader with the calls of a replica's clients, in order. A request without calls makes the leader remove
 /// expired keys.
-struct GroupRequest: Hashable, Sendable {
+struct RaftLeaderRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
     /// The index of the last log entry that the sender had applied. The sender hasn't checked its clients' watched keys against
@@ -24,35 +24,35 @@ struct GroupRequest: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(GroupRequest.version)
-        out.unsigned(seen)
-        out.unsigned(UInt64(calls.count))
+        out.writeByte(RaftLeaderRequest.version)
+        out.writeVarint(seen)
+        out.writeVarint(UInt64(calls.count))
         for call in calls { call.encode(into: &out) }
         return out.bytes
     }
 
-    init(encoded bytes: [UInt8]) throws(CompactError) {
-        var reader = try CompactReader(bytes, version: GroupRequest.version)
+    init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
+        var reader = try CompactReader(bytes, version: RaftLeaderRequest.version)
         seen = try reader.readLogIndex()
         calls = []
-        for _ in 0..<(try reader.count(of: "clients", least: 3)) {
+        for _ in 0..<(try reader.readItemCount(of: "clients", minimumItemSize: 3)) {
             calls.append(try ForwardedCalls(from: &reader))
         }
         try reader.requireEnd()
     }
 
-    static func encoded(_ answers: [ForwardedCallsReply]) -> [UInt8] {
+    static func encodeAnswers(_ answers: [ForwardedCallsReply]) -> [UInt8] {
         var out = CompactWriter()
-        out.byte(version)
-        out.unsigned(UInt64(answers.count))
+        out.writeByte(version)
+        out.writeVarint(UInt64(answers.count))
         for answer in answers { answer.encode(into: &out) }
         return out.bytes
     }
 
-    static func decodeAnswers(_ bytes: [UInt8]) throws(CompactError) -> [ForwardedCallsReply] {
+    static func decodeAnswers(_ bytes: [UInt8]) throws(CompactDecodingError) -> [ForwardedCallsReply] {
         var reader = try CompactReader(bytes, version: version)
         var answers: [ForwardedCallsReply] = []
-        for _ in 0..<(try reader.count(of: "answers", least: 3)) {
+        for _ in 0..<(try reader.readItemCount(of: "answers", minimumItemSize: 3)) {
             answers.append(try ForwardedCallsReply(from: &reader))
         }
         try reader.requireEnd()
@@ -61,7 +61,7 @@ struct GroupRequest: Hashable, Sendable {
 }
 
 /// The mutations of a log entry or of a whole state, with the group's time at that point.
-struct GroupChanges: Hashable, Sendable {
+struct TimedMutationBatch: Hashable, Sendable {
     private static let version: UInt8 = 1
 
     var time: WallTime
@@ -73,39 +73,39 @@ struct GroupChanges: Hashable, Sendable {
     }
 
     func encoded() -> [UInt8] {
-        var out = GroupChanges.header(time)
+        var out = TimedMutationBatch.writerWithHeader(time)
         out.bytes += Mutation.encoded(mutations)
         return out.bytes
     }
 
-    init(encoded bytes: [UInt8]) throws(CompactError) {
-        var reader = try CompactReader(bytes, version: GroupChanges.version)
-        time = WallTime(milliseconds: try reader.signed())
+    init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
+        var reader = try CompactReader(bytes, version: TimedMutationBatch.version)
+        time = WallTime(milliseconds: try reader.readSignedVarint())
         mutations = try Mutation.decodeAll(from: &reader)
     }
 
-    private static func header(_ time: WallTime) -> CompactWriter {
+    private static func writerWithHeader(_ time: WallTime) -> CompactWriter {
         var out = CompactWriter()
-        out.byte(version)
-        out.signed(time.milliseconds)
+        out.writeByte(version)
+        out.writeSignedVarint(time.milliseconds)
         return out
     }
 
     /// Encodes a whole keyspace incrementally, without building a second copy of it as mutations.
-    static func snapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
-        var out = header(time)
+    static func encodeSnapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
+        var out = writerWithHeader(time)
         var last: ByteString?
-        keyspace.snapshot(atMost: Limits.stateChunkBytesMaximum) { piece in
-            for mutation in piece { mutation.encode(into: &out, after: &last) }
+        keyspace.forEachSnapshotBatch(batchBytes: Limits.stateChunkBytesMaximum) { piece in
+            for mutation in piece { mutation.encode(into: &out, previousKey: &last) }
         }
         return out.bytes
     }
 }
 
 extension CompactReader {
-    init(_ bytes: [UInt8], version: UInt8) throws(CompactError) {
+    init(_ bytes: [UInt8], version: UInt8) throws(CompactDecodingError) {
         self.init(bytes)
-        let found = try byte()
+        let found = try readByte()
         guard found == version else { throw .unknown(what: "version", value: UInt64(found)) }
     }
 }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-struct AccessSelector {
+struct ACLSelector {
     struct KeyPattern {
         let pattern: ByteString
         var reads: Bool
@@ -55,26 +55,26 @@ struct AccessSelector {
 
     // MARK: Rules
 
-    mutating func apply(_ rule: ByteString) throws(AccessRuleError) {
+    mutating func applyRule(_ rule: ByteString) throws(ACLRuleError) {
         let rest = ByteString(Array(rule.bytes.dropFirst()))
         switch (rule.lowercased.text, Unicode.Scalar(rule.first ?? 0)) {
         case ("allkeys", _), ("~*", _): keys = [KeyPattern(pattern: "*", reads: true, writes: true)]
         case ("resetkeys", _): keys = []
         case ("allchannels", _), ("&*", _): channels = ["*"]
         case ("resetchannels", _): channels = []
-        case ("allcommands", _): try addCommands("+@all")
-        case ("nocommands", _): try addCommands("-@all")
-        case (_, "~"), (_, "%"): try addKeys(rule.bytes[...])
+        case ("allcommands", _): try addCommandRule("+@all")
+        case ("nocommands", _): try addCommandRule("-@all")
+        case (_, "~"), (_, "%"): try addKeyPatternRule(rule.bytes[...])
         case (_, "&"):
             guard !hasAllChannels else { throw .after("channels") }
             guard rest.isValidACLWord else { throw .syntax }
             if !channels.contains(rest) { channels.append(rest) }
-        case (let text, "+"), (let text, "-"): try addCommands(text)
+        case (let text, "+"), (let text, "-"): try addCommandRule(text)
         default: throw .syntax
         }
     }
 
-    private mutating func addKeys(_ rule: ArraySlice<UInt8>) throws(AccessRuleError) {
+    private mutating func addKeyPatternRule(_ rule: ArraySlice<UInt8>) throws(ACLRuleError) {
         guard !hasAllKeys else { throw .after("keys") }
         guard let tilde = rule.firstIndex(of: UInt8(ascii: "~")) else { throw .syntax }
         let letters = tilde == 0 ? "rw" : ByteString(Array(rule[1..<tilde])).lowercased.text
@@ -89,7 +89,7 @@ struct AccessSelector {
         if hasAllKeys { keys = [keys[index]] }
     }
 
-    private mutating func addCommands(_ rule: String) throws(AccessRuleError) {
+    private mutating func addCommandRule(_ rule: String) throws(ACLRuleError) {
         let name = String(rule.dropFirst())
         // The new rule overrides earlier rules for the same name and its subcommands.
         let kept = commandRules.filter { $0.dropFirst() != name && !$0.dropFirst().hasPrefix(name + "|") }
@@ -109,7 +109,7 @@ struct AccessSelector {
     /// Applies one command rule to `allowed` and `firstArguments`.
     ///
     /// - Returns: Whether the rule may take effect in a later release, even if it changes nothing in this one.
-    private mutating func applyCommandRule(_ rule: String) throws(AccessRuleError) -> Bool {
+    private mutating func applyCommandRule(_ rule: String) throws(ACLRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())
         let table = CommandTable.standard
@@ -118,17 +118,18 @@ struct AccessSelector {
             return false
         }
         if name.hasPrefix("@") {
-            guard let members = AccessSelector.members[String(name.dropFirst())] else { throw .unknown }
+            guard let members = ACLSelector.members[String(name.dropFirst())] else { throw .unknown }
             setAllowed(members, allows)
             return commandRules[0].hasPrefix("+") != allows
         }
-        if let command = table.named(ByteString(name)) {
+        if let command = table.command(fullName: ByteString(name)) {
             setAllowed([command] + command.subcommands, allows)
             return false
         }
         // Accept redis-server commands that aren't implemented here, so that rules written for redis-server still load.
-        if MissingCommands.includes(name) { return true }
-        guard allows, let bar = name.lastIndex(of: "|"), let command = table.named(ByteString(name[..<bar])),
+        if UnsupportedRedisCommands.includes(name) { return true }
+        guard allows, let bar = name.lastIndex(of: "|"),
+            let command = table.command(fullName: ByteString(name[..<bar])),
             command.subcommands.isEmpty
         else { throw .unknown }
         if command.name.contains("|") { throw .firstOfSubcommand }
@@ -148,27 +149,27 @@ struct AccessSelector {
     // MARK: Permission checks
 
     /// Returns the reason why this selector denies the call, or nil if it allows the call.
-    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
         if !allowed[command.number], !command.flags.contains(.noAuth) {
             guard words.count > 1, firstArguments[command.number]?.contains(words[1].lowercased) == true
-            else { return AccessDenial(reason: .command, object: ByteString(command.name)) }
+            else { return ACLDenial(reason: .command, object: ByteString(command.name)) }
         }
         if command.group == .pubsub { return channelDenial(of: command, words) }
         return hasAllKeys ? nil : keyDenial(of: command, words)
     }
 
-    private func keyDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
-        for spec in AccessSelector.keySpecs[command.number] {
+    private func keyDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
+        for spec in ACLSelector.keySpecs[command.number] {
             let flags = spec.flags.contains("variable_flags") ? command.keyFlags(of: words) : spec.flags
             let reads = flags.contains("access")
             let writes = flags.contains { $0 == "insert" || $0 == "update" || $0 == "delete" }
-            for position in spec.possiblePositions(in: words) {
+            for position in spec.possibleKeyPositions(in: words) {
                 let isAllowed = keys.contains {
                     (!reads || $0.reads) && (!writes || $0.writes)
                         && ($0.pattern == "*" || GlobPattern($0.pattern).matches(words[position]))
                 }
                 if !isAllowed {
-                    return AccessDenial(reason: .key, object: words[position], position: position)
+                    return ACLDenial(reason: .key, object: words[position], position: position)
                 }
             }
         }
@@ -181,13 +182,13 @@ struct AccessSelector {
                 continue
             }
             let option = words[index - 1].text.uppercased()
-            return AccessDenial(reason: .key, object: words[index], position: index, sortOption: option)
+            return ACLDenial(reason: .key, object: words[index], position: index, sortOption: option)
         }
         return nil
     }
 
     private func channelDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>)
-        -> AccessDenial?
+        -> ACLDenial?
     {
         let positions: Range<Int>
         switch command.name {
@@ -195,19 +196,19 @@ struct AccessSelector {
         case "subscribe", "ssubscribe", "psubscribe": positions = 1..<words.count
         default: return nil
         }
-        let position = positions.first { !allows(words[$0], isPattern: command.name == "psubscribe") }
-        return position.map { AccessDenial(reason: .channel, object: words[$0], position: $0) }
+        let position = positions.first { !allowsChannel(words[$0], isPattern: command.name == "psubscribe") }
+        return position.map { ACLDenial(reason: .channel, object: words[$0], position: $0) }
     }
 
     /// Returns whether `channel` is allowed. A pattern subscription is allowed only if it literally equals one of the user's
     /// patterns, or all channels are allowed.
-    func allows(_ channel: ByteString, isPattern: Bool) -> Bool {
+    func allowsChannel(_ channel: ByteString, isPattern: Bool) -> Bool {
         hasAllChannels || channels.contains { isPattern ? $0 == channel : GlobPattern($0).matches(channel) }
     }
 }
 
 /// Why a user may not make a call.
-struct AccessDenial {
+struct ACLDenial {
     enum Reason: String {
         case command, key, channel, auth
     }
@@ -220,7 +221,7 @@ struct AccessDenial {
     var sortOption: String?
 }
 
-enum AccessRuleError: Error {
+enum ACLRuleError: Error {
     case syntax, unknown, firstOfSubcommand, noSuchPassword, badHash
     /// A pattern was added after `*`. The value is the kind of pattern: `keys` or `channels`.
     case after(String)
@@ -249,9 +250,9 @@ extension ByteString {
 extension KeySpec {
     /// Returns the index of every argument that the command might treat as a key. A keyword can also be the value of another
     /// option, so the arguments after each of its occurrences are included.
-    fileprivate func possiblePositions(in words: ContiguousArray<ByteString>) -> [Int] {
+    fileprivate func possibleKeyPositions(in words: ContiguousArray<ByteString>) -> [Int] {
         let parts = begin.split(separator: ":")
-        guard parts.count == 2, let start = Int(parts[1]) else { return positions(in: words) ?? [] }
+        guard parts.count == 2, let start = Int(parts[1]) else { return keyPositions(in: words) ?? [] }
         let keyword = ByteString(parts[0]).lowercased
         let isHalved = find.hasSuffix(":2")
         var found: [Int] = []
@@ -259,7 +260,7 @@ extension KeySpec {
             if isHalved, (words.count - index) % 2 == 0 { continue }
             var spec = self
             spec.begin = Substring(String(index + 1))
-            found += spec.positions(in: words) ?? []
+            found += spec.keyPositions(in: words) ?? []
             // Give up and return all arguments, so that the work stays linear however often the keyword occurs.
             if found.count > 2 * words.count { return Array(words.indices.dropFirst()) }
         }

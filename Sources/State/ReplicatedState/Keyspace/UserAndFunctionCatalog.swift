@@ -12,7 +12,7 @@
 
 import Primitives
 
-struct Catalog {
+struct UserAndFunctionCatalog {
     enum Kind: UInt8 {
         case library = 0x66
         case user = 0x75
@@ -31,7 +31,7 @@ struct Catalog {
     /// Whether all changes are totally ordered, so that recording an entry again can't undo a concurrent change.
     var isOrdered = false
 
-    static func key(_ kind: Kind, _ name: ByteString) -> ByteString {
+    static func entryKey(kind: Kind, name: ByteString) -> ByteString {
         ByteString(prefix + [kind.rawValue] + name.bytes)
     }
 
@@ -63,9 +63,11 @@ struct Catalog {
 
 extension Keyspace {
     /// Sets a catalog entry, or removes it if `words` is nil, and records the mutation.
-    mutating func setCatalogEntry(_ kind: Catalog.Kind, _ name: ByteString, _ words: [ByteString]?) {
-        let key = Catalog.key(kind, name)
-        let value = words.map(Catalog.encodeValue)
+    mutating func setCatalogEntry(
+        _ kind: UserAndFunctionCatalog.Kind, _ name: ByteString, _ words: [ByteString]?
+    ) {
+        let key = UserAndFunctionCatalog.entryKey(kind: kind, name: name)
+        let value = words.map(UserAndFunctionCatalog.encodeValue)
         guard value != nil || catalog.entries[key] != nil else { return }
         storeCatalogValue(key, value)
         record(value.map { .setString(key, $0) } ?? .delete(key))
@@ -82,16 +84,16 @@ extension Keyspace {
     }
 
     private mutating func storeCatalogValue(_ key: ByteString, _ value: ByteString?) {
-        func bytes(_ value: ByteString?) -> Int {
-            value.map { Footprint.estimatedBytes(key, Value(string: $0), hasReplicas: false) } ?? 0
+        func estimatedEntrySize(_ value: ByteString?) -> Int {
+            value.map { MemoryFootprint.estimatedBytes(key, Value(string: $0), hasReplicas: false) } ?? 0
         }
-        footprint &+= bytes(value) - bytes(catalog.entries[key])
+        footprint &+= estimatedEntrySize(value) - estimatedEntrySize(catalog.entries[key])
         catalog.entries[key] = value
         catalog.changed.insert(key)
     }
 
     /// Records the deletion of all keys in all databases, preserving the catalog. Call this before deleting the keys.
-    mutating func recordDeletionOfAll() {
+    mutating func recordDeletionOfAllKeys() {
         guard isRecording else { return }
         guard !catalog.isOrdered, !catalog.entries.isEmpty else {
             record(.deleteAll)

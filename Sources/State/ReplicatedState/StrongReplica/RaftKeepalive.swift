@@ -10,7 +10,7 @@
 
 import Primitives
 
-package struct GroupKeepalive: Sendable {
+package struct RaftKeepalive: Sendable {
     let term: UInt64
     let isLeading: Bool
     /// The recipients. A follower sends only to the leader.
@@ -23,16 +23,16 @@ package struct GroupKeepalive: Sendable {
     /// Returns the keepalives to send now, given that the replica's thread has been busy since `start`. Returns none during the
     /// first half heartbeat. Keepalives stop after 300 heartbeats (a minute) in a command, or 25 waiting for the disk, so that a
     /// stuck leader loses its leadership.
-    package func messages(
-        at now: MonotonicTime, busySince start: MonotonicTime, isAtDisk: Bool = false
+    package func dueMessages(
+        at now: MonotonicTime, busySince start: MonotonicTime, isWaitingForDisk isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
         let timeout = heartbeat * (isAtDisk ? 25 : 300)
         guard start + heartbeat / 2 <= now, now < start + timeout else { return [] }
         let body: RaftMessage.Body =
             isLeading
-            ? .appendEntries(.init(previous: RaftPosition(), leaderCommit: 0, round: 0, entries: []))
+            ? .appendEntries(.init(previous: RaftLogPosition(), leaderCommit: 0, round: 0, entries: []))
             : .appendEntriesReply(.init(round: 0, outcome: .matches(0)))
-        let message = StrongReplica.encodePart(
+        let message = StrongReplica.encodeBatchPart(
             [RaftMessage(term: term, body).framed], hasMore: false, at: time + (now - since))
         return peers.map { ($0, message) }
     }
@@ -40,7 +40,7 @@ package struct GroupKeepalive: Sendable {
 
 extension StrongReplica {
     /// Passes an up-to-date keepalive to the registered callback, so that another thread can send it while this thread is busy.
-    mutating func publishKeepalive(at now: Now) {
+    mutating func updateKeepalive(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm
         let leader = core.leader
@@ -49,7 +49,7 @@ extension StrongReplica {
         pulseLeader = leader
         arePeersNew = false
         let heard = peers.filter { $0.node != nil && (core.isLeader || $0.node == leader) }
-        let pulse = GroupKeepalive(
+        let pulse = RaftKeepalive(
             term: term, isLeading: core.isLeader, peers: leader == nil ? [] : heard.map(\.instance),
             time: clock.groupTime(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeatInterval)
         self.pulse = pulse
@@ -64,7 +64,7 @@ extension StrongReplica {
 
     /// Returns whether peer timeouts may be checked in this turn. Returns false after a pause of two heartbeats or more, so that
     /// the messages that arrived meanwhile are read first.
-    mutating func mayCheckPeerTimeouts(at now: Now) -> Bool {
+    mutating func shouldCheckPeerTimeouts(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
         // Don't skip two turns in a row, so that peers time out eventually even if every turn is slow.

@@ -8,7 +8,7 @@
 
 import Primitives
 
-struct GroupClock {
+struct RaftGroupClock {
     private var heard: (time: WallTime, at: MonotonicTime)?
 
     static let tolerance: Int64 = 5_000
@@ -20,7 +20,7 @@ struct GroupClock {
         guard let heard else { return now }
         let time = heard.time + (now.monotonic - heard.at)
         let (difference, over) = now.wall.milliseconds.subtractingReportingOverflow(time.milliseconds)
-        if !over, difference.magnitude <= UInt64(GroupClock.tolerance) { return now }
+        if !over, difference.magnitude <= UInt64(RaftGroupClock.tolerance) { return now }
         return Now(monotonic: now.monotonic, wall: time)
     }
 }

@@ -1,5 +1,5 @@
 /// The unsupported commands of Redis 7.0, by group. Calling one returns an error.
-enum MissingCommands {
+enum UnsupportedRedisCommands {
     /// Returns whether `name`, such as `shutdown` or `script|debug`, is an unsupported Redis command.
     static func includes(_ name: String) -> Bool {
         all.contains { $0.names.split(separator: " ").contains(name.uppercased()[...]) }
