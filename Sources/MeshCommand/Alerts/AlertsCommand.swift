@@ -87,7 +87,7 @@ struct AlertsTest: Command {
                 fix: "on a manager, run mesh apply on a file with an alerts: section")
         }
         let now = WallTime.current()
-        let incident = Incident(
+        let incident = AlertIncident(
             origin: host, number: UInt64(clamping: now.milliseconds), AlertCondition(.hostLost, on: host, ""),
             since: now)
         let outcomes = receivers.map { receiver -> (label: String, failure: String?) in

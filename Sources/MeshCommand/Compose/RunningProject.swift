@@ -90,7 +90,7 @@ struct RunningProject {
     {
         let rows: [WorkloadName: [PsRow]] = try given ?? statusRows()
         return services.flatMap { service -> [ServiceContainer] in
-            let key: String = PlacementOrder.key(of: service.workload)
+            let key: String = PlacementOrder.storeKey(of: service.workload)
             guard
                 let order = OrderScope.allCases.lazy.compactMap({
                     StoredOrders.order(key, $0, in: directories.paths)

@@ -18,7 +18,7 @@ struct ConfigPrint: ParsableCommand {
     @OptionGroup var domain: DomainOption
 
     func run() throws {
-        print(YAMLText.configFileText(try configuration()), terminator: "")
+        print(ConfigYAMLWriter.configFileText(try configuration()), terminator: "")
     }
 
     private func configuration() throws -> WorkloadConfiguration {

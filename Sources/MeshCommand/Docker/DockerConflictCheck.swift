@@ -53,7 +53,8 @@ struct DockerConflictCheck {
 
     private func isStopped(_ name: WorkloadName) -> Bool {
         OrderScope.allCases.contains {
-            StoredOrders.order(PlacementOrder.key(of: name), $0, in: request.paths)?.subject.isStopped == true
+            StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: request.paths)?.subject.isStopped
+                == true
         }
     }
 

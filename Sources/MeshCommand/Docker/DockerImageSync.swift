@@ -164,7 +164,8 @@ struct DockerImageSync {
             return ImageFacts(image, request.paths)
         }
         // The image isn't stored here, but another host in the domain has it if the deployment order names it.
-        guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: request.paths),
+        guard
+            let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: request.paths),
             order.spec?.images[name] != nil
         else { return nil }
         return ImageFacts(content: [], created: 0, named: Int(clamping: order.issuedAt.milliseconds / 1_000))

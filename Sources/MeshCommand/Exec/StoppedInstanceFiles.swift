@@ -32,7 +32,7 @@ struct StoppedInstanceFiles {
     /// Returns the remote host that has the instance's files, or nil if they are on this host.
     func otherHost() throws -> ProgramTarget? {
         guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
-            StoredOrders.order(PlacementOrder.key(of: slot.workload), .domain, in: paths)?.spec != nil
+            StoredOrders.order(PlacementOrder.storeKey(of: slot.workload), .domain, in: paths)?.spec != nil
         else { return nil }
         let (here, hosts): (String, [DomainHosts.Host]) = (
             try domain.placedWorkloads().host, try domain.allHosts()

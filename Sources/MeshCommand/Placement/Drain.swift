@@ -121,8 +121,8 @@ struct Drain: Command {
             let left = try HostDuty.remainingWorkloads(on: host, hosts)
             if left.isEmpty { return [] }
             let view = try hosts.placerSnapshot()
-            func waits(_ name: WorkloadName) -> [BudgetWait] {
-                view.hostResponses(to: name).filter { $0.host == host }.flatMap(\.waits)
+            func waits(_ name: WorkloadName) -> [DisruptionBudgetWait] {
+                view.placementReports(for: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)
             where MonotonicTime.millisecondsExcludingSuspend() - begin > 2_000 && told.insert(wait).inserted {
@@ -133,7 +133,7 @@ struct Drain: Command {
                     .keys.map(\.workload))
             let stuck = left.filter { name in
                 once.contains(name) || waits(name).contains(where: \.isPermanent)
-                    || !view.hostResponses(to: name).contains { $0.host != host && $0.runsOrCouldRun }
+                    || !view.placementReports(for: name).contains { $0.host != host && $0.runsOrCouldRun }
             }
             guard stuck.count == left.count,
                 hosts.scope == .host || MonotonicTime.millisecondsExcludingSuspend() - begin > 5_000
@@ -146,7 +146,7 @@ struct Drain: Command {
                 }
                 let says =
                     waits(name).map(\.wording)
-                    + view.hostResponses(to: name).filter { $0.host != host }.map {
+                    + view.placementReports(for: name).filter { $0.host != host }.map {
                         "\($0.host) \($0.wording)"
                     }
                 let why = says.isEmpty ? "there is no other host" : says.joined(separator: "; ")

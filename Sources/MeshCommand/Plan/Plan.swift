@@ -220,7 +220,7 @@ enum PlanReport {
                 applied.workloads.map { workload in
                     .object([
                         "workload": .text(workload.configuration.workload.description),
-                        "configuration": .text(YAMLText.configFileText(workload.configuration)),
+                        "configuration": .text(ConfigYAMLWriter.configFileText(workload.configuration)),
                         "service": workload.compose.map { .text($0.service) } ?? .null,
                         "stopTimeoutMilliseconds": workload.compose?.stopTimeout.map {
                             .number(Int($0.milliseconds))

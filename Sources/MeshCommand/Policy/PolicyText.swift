@@ -43,7 +43,7 @@ enum PolicyText {
             conditions.append("requests: \(texts(requests.map(\.description)))")
         }
         if !rule.window.isAlways { conditions.append("window: \(window(rule.window))") }
-        return "{name: \(YAMLText.scalar(rule.name)), \(rule.action.name): "
+        return "{name: \(ConfigYAMLWriter.scalarText(rule.name)), \(rule.action.name): "
             + "{\(conditions.joined(separator: ", "))}}"
     }
 
@@ -52,7 +52,7 @@ enum PolicyText {
         var conditions: [String] = []
         if !party.labels.isEmpty {
             let labels = party.labels.sorted { $0.key < $1.key }
-                .map { "\(YAMLText.scalar($0.key)): \(YAMLText.scalar($0.value))" }
+                .map { "\(ConfigYAMLWriter.scalarText($0.key)): \(ConfigYAMLWriter.scalarText($0.value))" }
             conditions.append("labels: {\(labels.joined(separator: ", "))}")
         }
         if let versions = party.versions { conditions.append("version: \(texts(versions))") }
@@ -64,7 +64,8 @@ enum PolicyText {
 
     private static func texts(_ texts: [String]) -> String {
         texts.count == 1
-            ? YAMLText.scalar(texts[0]) : "[\(texts.map(YAMLText.scalar).joined(separator: ", "))]"
+            ? ConfigYAMLWriter.scalarText(texts[0])
+            : "[\(texts.map(ConfigYAMLWriter.scalarText).joined(separator: ", "))]"
     }
 
     private static func window(_ window: PolicyRule.TimeWindow) -> String {
@@ -86,20 +87,20 @@ enum PolicyText {
         let subject =
             switch revocation.subject {
             case .identity(let name): "identity: \(name)"
-            case .instance(let id): "instance: \(YAMLText.scalar(id.description))"
-            case .issuer(let keyID): "issuer: \(YAMLText.scalar(keyID.hex))"
+            case .instance(let id): "instance: \(ConfigYAMLWriter.scalarText(id.description))"
+            case .issuer(let keyID): "issuer: \(ConfigYAMLWriter.scalarText(keyID.hex))"
             case .serial(let serial): "serial: \(serial)"
             }
         return "{\(subject)\(reason(revocation.reason))}"
     }
 
     private static func lock(_ lock: PolicyLock) -> String {
-        "{identity: \(YAMLText.scalar(lock.pattern.description)), until: \(time(lock.until))"
+        "{identity: \(ConfigYAMLWriter.scalarText(lock.pattern.description)), until: \(time(lock.until))"
             + "\(reason(lock.reason))}"
     }
 
     private static func reason(_ text: String) -> String {
-        text.isEmpty ? "" : ", reason: \(YAMLText.scalar(text))"
+        text.isEmpty ? "" : ", reason: \(ConfigYAMLWriter.scalarText(text))"
     }
 
     /// Formats a time in quotes, so that other YAML parsers don't convert it to their own timestamp type.

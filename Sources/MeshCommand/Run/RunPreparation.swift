@@ -114,7 +114,7 @@ final class RunPreparation: ProjectSource {
         // Resolve the image digest and the mount roles if the run may go to another host, which needs them.
         if let name = files.service(called: service)?.spec.workload,
             project.received != nil || DomainHosts.connectIfRunning(paths) != nil
-                || StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec != nil
+                || StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec != nil
         {
             try files.resolveImages(in: paths, pulling: [name])
             try files.assignRoles(paths)

@@ -41,7 +41,7 @@ struct SingleLaunch {
         }
         let name: WorkloadName = configuration.workload
         let file: String = "\(directory)/\(name.namespace).\(name.name).\(kind).\(getpid()).yaml"
-        try write(Array(YAMLText.configFileText(configuration).utf8), to: file)
+        try write(Array(ConfigYAMLWriter.configFileText(configuration).utf8), to: file)
         if let run { try write(run.json.bytes, to: RunRecords.file(beside: file)) }
         // Pass on the runtime and state directories, which command-line options may have changed.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)

@@ -77,12 +77,12 @@ extension ProgramTarget {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
             [workload.name, workload.description].contains(
                 MeshDNSNames.replacingUnderscores(InstanceName(name).workload)),
-            let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
+            let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
             let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
             let domain = DomainHosts.connectIfRunning(paths), domain.mayOperate(workload),
             let view = try? domain.placerSnapshot()
         else { return false }
-        let newest: [PlacedInstance] = view.newestInstances(of: workload)
+        let newest: [PlacedInstance] = view.instancesOfNewestVersion(of: workload)
         let own: [Slot] = view.hostStatus.assignments.keys.filter { $0.workload == workload }
         return !own.isEmpty && !newest.contains { $0.host == view.hostStatus.host }
             && own.allSatisfy { slot in

@@ -146,7 +146,7 @@ struct VolumeList: Command {
 
     private static func json(
         _ row: Row, _ copies: [(host: String, record: VolumeRecord)], _ trouble: String,
-        _ takeover: TakeoverReport?, _ last: VolumeRecord.TakeoverNote?
+        _ takeover: TakeoverReport?, _ last: VolumeRecord.TakeoverRecord?
     )
         -> JSON
     {

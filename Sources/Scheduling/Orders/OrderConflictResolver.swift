@@ -17,7 +17,7 @@ import Primitives
 import Workloads
 
 /// The trust bundle and revocations against which orders are verified.
-package struct OrderTrust: Hashable, Sendable {
+package struct OrderVerifier: Hashable, Sendable {
     package let bundle: TrustBundle
     /// The IDs of the revoked keys.
     package let revoked: Set<[UInt8]>
@@ -32,7 +32,7 @@ package struct OrderTrust: Hashable, Sendable {
     }
 
     /// Returns whether the key that signed this order was revoked, or its root was removed.
-    package func hasRevoked(keyOf bytes: [UInt8]) -> Bool {
+    package func isSigningKeyRevoked(ofOrder bytes: [UInt8]) -> Bool {
         guard let certificate = PlacementOrder.certificate(of: bytes) else { return false }
         return certificate.revocableKeyIDs.contains(where: revoked.contains)
             || bundle.isVoidedByRootRemoval(certificate)
@@ -43,7 +43,7 @@ package struct OrderConflictResolver: Sendable {
     /// The deployment orders in effect on a host, by key.
     package typealias CurrentOrders = [String: (order: PlacementOrder, bytes: [UInt8])]
 
-    package enum Step: Sendable {
+    package enum Resolution: Sendable {
         /// Put the order into effect. If the key starts with `PlacementOrder.formerPrefix`, store it as the workload's previous
         /// order instead.
         case follow(key: String, PlacementOrder, [UInt8])
@@ -56,7 +56,7 @@ package struct OrderConflictResolver: Sendable {
     private var answersAt: [String: MonotonicTime] = [:]
     /// The keys of the orders in effect here whose signing key was revoked, and when that was detected.
     private var orphans: [String: MonotonicTime] = [:]
-    private var judgedBy: OrderTrust?
+    private var judgedBy: OrderVerifier?
 
     /// The limit on the total size of retained rejected orders, needed because any host can write to the store.
     private static let refusedBytesMaximum = 16 << 20
@@ -68,19 +68,19 @@ package struct OrderConflictResolver: Sendable {
 
     /// Verifies the store's value for `key` against the order in effect, and returns the step to take, if any.
     package mutating func resolve(
-        _ bytes: [UInt8], under key: String, _ held: CurrentOrders, _ trust: OrderTrust
-    ) throws(PlacementOrderError) -> Step? {
+        _ bytes: [UInt8], forKey key: String, current held: CurrentOrders, trust: OrderVerifier
+    ) throws(PlacementOrderError) -> Resolution? {
         refused[key] = nil
         guard bytes != held[key]?.bytes else { return nil }
         let order: PlacementOrder
         do { order = try trust.decodeVerified(bytes) } catch {
-            retainRejected(bytes, under: key, trust)
+            retainRejectedOrder(bytes, under: key, trust)
             throw error
         }
         guard !key.hasPrefix(PlacementOrder.formerPrefix) else {
             return .follow(key: PlacementOrder.formerPrefix + order.key, order, bytes)
         }
-        guard let known = held[order.key], !trust.hasRevoked(keyOf: known.bytes) else {
+        guard let known = held[order.key], !trust.isSigningKeyRevoked(ofOrder: known.bytes) else {
             return .follow(key: order.key, order, bytes)
         }
         let old = known.order.issuedAt
@@ -93,37 +93,45 @@ package struct OrderConflictResolver: Sendable {
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
 
-    private mutating func retainRejected(_ bytes: [UInt8], under key: String, _ trust: OrderTrust) {
+    private mutating func retainRejectedOrder(_ bytes: [UInt8], under key: String, _ trust: OrderVerifier) {
         guard
             refused.values.reduce(bytes.count, { $0 + $1.count })
                 <= OrderConflictResolver.refusedBytesMaximum,
             PlacementOrder.certificate(of: bytes) != nil
         else { return }
         refused[key] = bytes
-        if trust.hasRevoked(keyOf: bytes), answersAt[key] == nil {
+        if trust.isSigningKeyRevoked(ofOrder: bytes), answersAt[key] == nil {
             answersAt[key] = MonotonicTime(nanoseconds: 0)
         }
     }
 
     /// Verifies rejected orders again if the trust has changed, and overwrites revoked orders in the store. Call this about once
     /// a second.
-    package mutating func reevaluateOrders(_ held: CurrentOrders, _ trust: OrderTrust, at now: MonotonicTime)
-        -> [Step]
+    package mutating func reevaluateOrders(
+        _ held: CurrentOrders, _ trust: OrderVerifier, at now: MonotonicTime
+    )
+        -> [Resolution]
     {
-        var steps: [Step] = []
+        var steps: [Resolution] = []
         if trust != judgedBy {
             judgedBy = trust
-            for (key, entry) in held where orphans[key] == nil && trust.hasRevoked(keyOf: entry.bytes) {
+            for (key, entry) in held
+            where orphans[key] == nil && trust.isSigningKeyRevoked(ofOrder: entry.bytes) {
                 orphans[key] = now
             }
             for (key, bytes) in refused {
-                if let step = try? resolve(bytes, under: key, held, trust) { steps.append(step) }
+                if let step = try? resolve(bytes, forKey: key, current: held, trust: trust) {
+                    steps.append(step)
+                }
             }
         }
-        orphans = orphans.filter { key, _ in held[key].map { trust.hasRevoked(keyOf: $0.bytes) } == true }
+        orphans = orphans.filter { key, _ in
+            held[key].map { trust.isSigningKeyRevoked(ofOrder: $0.bytes) } == true
+        }
         for (key, due) in answersAt where due <= now {
             answersAt[key] = nil
-            guard let found = refused[key], trust.hasRevoked(keyOf: found), let own = held[key]?.bytes,
+            guard let found = refused[key], trust.isSigningKeyRevoked(ofOrder: found),
+                let own = held[key]?.bytes,
                 orphans[key] == nil
             else { continue }
             refused[key] = nil
@@ -134,7 +142,7 @@ package struct OrderConflictResolver: Sendable {
     }
 
     /// Returns the keys of the orders with a revoked signature that no valid order has replaced within `answerTimeout`.
-    package func unreplacedRevokedOrders(at now: MonotonicTime) -> Set<String> {
+    package func keysOfUnreplacedRevokedOrders(at now: MonotonicTime) -> Set<String> {
         Set(orphans.filter { now - $0.value >= OrderConflictResolver.answerTimeout }.keys)
     }
 }

@@ -1,7 +1,7 @@
 // A deployment order from an operator: run, stop or remove a workload, or change a host's scheduling status.
 //
 //     [ [body, signature], certificate ]          for the domain; both parts as byte strings
-//     [ [body, signature], certificate, seal ]    a redacted outline, with the whole order sealed (`OrderSealing`)
+//     [ [body, signature], certificate, seal ]    a redacted outline, with the whole order sealed (`OrderEncryptionLayer`)
 //     [ time, subject, options… ]                 for the host where it was issued, which needs no key
 //
 // The certificate is of the kind `placement`. A root has signed it, and it names the workloads that its key may deploy. The
@@ -74,14 +74,14 @@ package struct PlacementOrder: Hashable, Sendable {
     /// The order's key in the shared state.
     package var key: String {
         switch subject {
-        case .run(let spec, _, _): PlacementOrder.key(of: spec.workload)
-        case .remove(let name): PlacementOrder.key(of: name)
-        case .host(let name, _, _): PlacementOrder.key(ofHost: name)
+        case .run(let spec, _, _): PlacementOrder.storeKey(of: spec.workload)
+        case .remove(let name): PlacementOrder.storeKey(of: name)
+        case .host(let name, _, _): PlacementOrder.storeKey(ofHost: name)
         }
     }
 
-    package static func key(of workload: WorkloadName) -> String { "order:run/\(workload)" }
-    package static func key(ofHost host: String) -> String { "order:host/\(host)" }
+    package static func storeKey(of workload: WorkloadName) -> String { "order:run/\(workload)" }
+    package static func storeKey(ofHost host: String) -> String { "order:host/\(host)" }
     package static let keyPrefix = "order:"
     /// The key prefix for the order that was in effect before the last change of the spec.
     package static let formerPrefix = "former:"
@@ -101,7 +101,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
     /// Returns whether the order concerns a different machine that previously had this host's name.
-    package func isAboutFormerMachine(of issuerKeyID: [UInt8]) -> Bool {
+    package func concernsPreviousMachine(currentIssuerKeyID issuerKeyID: [UInt8]) -> Bool {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
@@ -115,14 +115,15 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// Returns whether this order replaces a different spec in `other`, which another host issued without this order's author knowing.
     package func overwritesUnseenChange(_ other: PlacementOrder) -> Bool {
-        guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
+        guard let origin, let host = other.origin?.host, host != origin.host, hasDifferentSpec(from: other)
+        else {
             return false
         }
         return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
     /// Returns whether this order's spec differs from `other`'s, ignoring stops, restarts and moves of the home host.
-    package func changesSpec(of other: PlacementOrder) -> Bool {
+    package func hasDifferentSpec(from other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
         var placement = new.placement
         placement.home = old.placement.home
@@ -147,7 +148,7 @@ package enum OrderScope: String, Hashable, Sendable, CaseIterable {
 // MARK: - Encoding
 
 extension PlacementOrder {
-    private enum Key {
+    private enum FieldKey {
         static let domain: UInt64 = 2
         static let issuedAt: UInt64 = 3
         static let subject: UInt64 = 4
@@ -163,18 +164,18 @@ extension PlacementOrder {
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
         var fields = VersionedFields()
-        fields.known[Key.domain] = domain.map { .bytes($0.bytes) }
-        fields.known[Key.issuedAt] = issuedAt.item
-        fields.known[Key.subject] = subject.item
-        fields.known[Key.origin] = origin.map {
+        fields.known[FieldKey.domain] = domain.map { .bytes($0.bytes) }
+        fields.known[FieldKey.issuedAt] = issuedAt.item
+        fields.known[FieldKey.subject] = subject.item
+        fields.known[FieldKey.origin] = origin.map {
             .array([.text($0.host), .textKeyedMap($0.predecessors, as: \.item)])
         }
-        fields.known[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
-        fields.known[Key.hostRun] = hostRun.map { .unsigned($0) }
-        fields.known[Key.stopTimeout] = stopTimeout.map { .unsigned($0.milliseconds) }
-        if isUnstarted { fields.known[Key.isUnstarted] = .bool(true) }
-        if restartsInPlace { fields.known[Key.restartsInPlace] = .bool(true) }
-        if isPause { fields.known[Key.isPause] = .bool(true) }
+        fields.known[FieldKey.hostKeyID] = hostKeyID.map { .bytes($0) }
+        fields.known[FieldKey.hostRun] = hostRun.map { .unsigned($0) }
+        fields.known[FieldKey.stopTimeout] = stopTimeout.map { .unsigned($0.milliseconds) }
+        if isUnstarted { fields.known[FieldKey.isUnstarted] = .bool(true) }
+        if restartsInPlace { fields.known[FieldKey.restartsInPlace] = .bool(true) }
+        if isPause { fields.known[FieldKey.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
     }
@@ -200,7 +201,7 @@ extension PlacementOrder {
         return CBOR.array(items + (isPause ? [.bool(true)] : [])).encoded()
     }
 
-    private mutating func setOptions(stopTimeout milliseconds: UInt64?, isUnstarted: Bool) {
+    private mutating func setStopOptions(stopTimeout milliseconds: UInt64?, isUnstarted: Bool) {
         stopTimeout = milliseconds.map { .milliseconds(min($0, UInt64(UInt32.max))) }
         self.isUnstarted = isUnstarted
     }
@@ -208,7 +209,7 @@ extension PlacementOrder {
     package init(unsigned bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "order")
         try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: Subject(fields.item(1)))
-        setOptions(stopTimeout: fields[2]?.asUnsigned, isUnstarted: fields.isTrue(3))
+        setStopOptions(stopTimeout: fields[2]?.asUnsigned, isUnstarted: fields.isTrue(3))
         isPause = fields.isTrue(4)
     }
 
@@ -269,25 +270,27 @@ extension PlacementOrder {
         let fields: CBORFields
         do {
             fields = try VersionedFields(
-                canonical: body, of: "placement order", keys: Key.domain...Key.subject,
+                canonical: body, of: "placement order", keys: FieldKey.domain...FieldKey.subject,
                 later: [
-                    Key.origin, Key.isPause, Key.hostKeyID, Key.hostRun, Key.stopTimeout, Key.isUnstarted,
-                    Key.restartsInPlace,
+                    FieldKey.origin, FieldKey.isPause, FieldKey.hostKeyID, FieldKey.hostRun,
+                    FieldKey.stopTimeout, FieldKey.isUnstarted,
+                    FieldKey.restartsInPlace,
                 ]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
-        let domain = try fields.bytes(Key.domain, "domain", as: TrustDomainID.init)
+        let domain = try fields.bytes(FieldKey.domain, "domain", as: TrustDomainID.init)
         try self.init(
-            domain: domain, issuedAt: fields.wallTime(Key.issuedAt, "issued at"),
-            subject: Subject(fields.item(Key.subject, "subject")))
-        isPause = fields.isTrue(Key.isPause)
-        restartsInPlace = fields.isTrue(Key.restartsInPlace)
-        setOptions(
-            stopTimeout: fields[Key.stopTimeout]?.asUnsigned, isUnstarted: fields.isTrue(Key.isUnstarted))
-        hostKeyID = fields[Key.hostKeyID]?.asBytes
-        hostRun = fields[Key.hostRun]?.asCounter
-        guard let parts = try? CBORFields(array: fields[Key.origin]), let host = parts[0]?.asText,
+            domain: domain, issuedAt: fields.wallTime(FieldKey.issuedAt, "issued at"),
+            subject: Subject(fields.item(FieldKey.subject, "subject")))
+        isPause = fields.isTrue(FieldKey.isPause)
+        restartsInPlace = fields.isTrue(FieldKey.restartsInPlace)
+        setStopOptions(
+            stopTimeout: fields[FieldKey.stopTimeout]?.asUnsigned,
+            isUnstarted: fields.isTrue(FieldKey.isUnstarted))
+        hostKeyID = fields[FieldKey.hostKeyID]?.asBytes
+        hostRun = fields[FieldKey.hostRun]?.asCounter
+        guard let parts = try? CBORFields(array: fields[FieldKey.origin]), let host = parts[0]?.asText,
             parts[1]?.asMembers != nil
         else { return }
         origin = Origin(host: host, after: nil)

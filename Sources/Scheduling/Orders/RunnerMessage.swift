@@ -58,7 +58,7 @@ package enum RunnerAnswer: Hashable, Sendable {
     /// A signed `PlacementOrder`, or nil if there is none.
     case order([UInt8]?)
     /// The status of each host, and whether it is responding.
-    case hosts([PlacedHost])
+    case hosts([HostStatusWithLiveness])
     case placed(PlacedWorkloadList)
     /// An entry to write to the hosts' shared state. The key `beat` is only broadcast, not stored.
     case tell(key: String, value: [UInt8])
@@ -68,7 +68,7 @@ package enum RunnerAnswer: Hashable, Sendable {
     case outdated(String)
 }
 
-package struct PlacedHost: Hashable, Sendable {
+package struct HostStatusWithLiveness: Hashable, Sendable {
     /// The host's encoded `HostStatus`.
     package var hostStatus: [UInt8]
     package var isAlive: Bool
@@ -161,19 +161,19 @@ package struct ManagedWorkload: Hashable, Sendable {
 
 extension RunnerRequest {
     package func encoded() -> [UInt8] {
-        func about(_ kind: UInt64, _ name: WorkloadName) -> CBOR {
+        func workloadRequestItem(_ kind: UInt64, _ name: WorkloadName) -> CBOR {
             .array([.unsigned(kind), .text(name.namespace), .text(name.name)])
         }
         let item: CBOR =
             switch self {
             case .list: .array([.unsigned(1)])
             case .keep(let spec, let restarts): .array([.unsigned(2), .bytes(spec), .bool(restarts)])
-            case .forget(let name): about(5, name)
+            case .forget(let name): workloadRequestItem(5, name)
             case .restart(let slot): .array([.unsigned(120), slot.item])
             case .takePart: .array([.unsigned(6)])
             case .place(let order): .array([.unsigned(7), .bytes(order)])
-            case .order(let name): about(8, name)
-            case .formerOrder(let name): about(13, name)
+            case .order(let name): workloadRequestItem(8, name)
+            case .formerOrder(let name): workloadRequestItem(13, name)
             case .orderAfter(let key): .array([.unsigned(40), .text(key)])
             case .placeFormer(let order): .array([.unsigned(41), .bytes(order)])
             case .hosts: .array([.unsigned(9)])
@@ -244,7 +244,7 @@ extension RunnerAnswer {
         case (2, 0): self = .done
         case (3, 2): self = try .refused(fields.text(0, "refusal"), fix: fields.text(1, "refusal"))
         case (4, 1): self = .order(fields[0]?.asBytes)
-        case (5, 1): self = try .hosts(fields.array(0, "hosts").map(PlacedHost.init))
+        case (5, 1): self = try .hosts(fields.array(0, "hosts").map(HostStatusWithLiveness.init))
         case (7, 2): self = try .tell(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
         case (8, 1): self = try .placed(PlacedWorkloadList(fields.item(0)))
         case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
@@ -254,7 +254,7 @@ extension RunnerAnswer {
     }
 }
 
-extension PlacedHost {
+extension HostStatusWithLiveness {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "host")
         try self.init(hostStatus: fields.bytes(0), isAlive: fields.bool(1), silence: fields[2]?.asCounter)

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension WorkloadSpec {
-    /// Creates a spec with the settings that the runner needs. `embedding(_:continuing:)` adds the config itself.
+    /// Creates a spec with the settings that the runner needs. `embedding(_:runningSpec:)` adds the config itself.
     package init(settingsOf configuration: WorkloadConfiguration, source: String, directory: String) {
         self.init(
             workload: configuration.workload, configuration: [], source: source, directory: directory)
@@ -25,7 +25,7 @@ extension WorkloadSpec {
     /// earlier releases.
     ///
     /// - Parameter former: the spec of the running programs, if they adopt the new spec without a restart; otherwise nil.
-    package func embedding(_ original: WorkloadConfiguration, continuing former: WorkloadSpec?)
+    package func embedding(_ original: WorkloadConfiguration, runningSpec former: WorkloadSpec?)
         -> WorkloadSpec
     {
         var (spec, configuration) = (self, original)
@@ -34,13 +34,14 @@ extension WorkloadSpec {
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
         spec.needsWideSyntax = configuration.needsExtendedHTTPSyntax
-        spec.configuration = Array(YAMLText.configFileText(configuration).utf8) + (former?.saltLine ?? [])
-        spec.statedLaunchVersion = former?.launchVersion ?? restartHash(original)
+        spec.configuration =
+            Array(ConfigYAMLWriter.configFileText(configuration).utf8) + (former?.saltLine ?? [])
+        spec.statedLaunchVersion = former?.launchVersion ?? hashOfRestartSettings(original)
         return spec
     }
 
     /// A hash of the canonical form of all settings that need a restart to change.
-    private func restartHash(_ configuration: WorkloadConfiguration) -> UInt64 {
+    private func hashOfRestartSettings(_ configuration: WorkloadConfiguration) -> UInt64 {
         var fixed = configuration
         let plain = WorkloadConfiguration(workload: configuration.workload)
         for key in ConfigurationKey.all where !key.requiresRestart && key.name != "names" {

@@ -17,7 +17,7 @@ extension DomainKnowledge {
 
     /// Returns how long a host may be silent before it is presumed dead. The time doubles after the host was wrongly presumed
     /// dead, so that an unstable link doesn't reschedule its workloads repeatedly.
-    private func silenceLimit(of known: KnownHost) -> MonotonicTime.Duration {
+    private func silenceTimeout(of known: KnownHost) -> MonotonicTime.Duration {
         let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
         let isPaced = known.beats == 0 || earlier.contains(known.hostStatus.host)
         let usual = isPaced ? scaledByHostCount(Limits.hostSilenceTimeout) : Limits.hostSilenceTimeout
@@ -25,10 +25,10 @@ extension DomainKnowledge {
     }
 
     /// Starts awaiting a host's heartbeat, and measures its silence from `time`.
-    mutating func awaitHeartbeat(_ host: String, since time: MonotonicTime) {
+    mutating func startAwaitingHeartbeat(from host: String, since time: MonotonicTime) {
         guard var known = hosts[host] else { return }
         known.heardAt = time
-        known.silenceLimit = silenceLimit(of: known)
+        known.silenceLimit = silenceTimeout(of: known)
         hosts[host] = known
         awaited.insert(host)
     }
@@ -56,7 +56,7 @@ extension DomainKnowledge {
         {
             hosts[host]?.falseAlarmAt = now
         }
-        awaitHeartbeat(host, since: now)
+        startAwaitingHeartbeat(from: host, since: now)
         if neighbours?.contains(host) == false, !earlier.contains(host) { awaited.remove(host) }
         anyHeardAt = now
         return known.beats == 0 || !wasAlive || dead.contains(host)
@@ -77,7 +77,7 @@ extension DomainKnowledge {
     /// otherwise stop the instances that replaced them.
     mutating func resetSilenceTimers(at now: MonotonicTime) {
         for host in awaited {
-            awaitHeartbeat(host, since: now)
+            startAwaitingHeartbeat(from: host, since: now)
             if dead.contains(host) { hosts[host]?.silenceLimit = .seconds(0) }
         }
     }
@@ -95,13 +95,13 @@ extension DomainKnowledge {
 
     /// Returns the time at which a silent host is reported to all other hosts, or nil if the host is unknown or its heartbeat
     /// isn't awaited.
-    func overdueTime(of host: String) -> MonotonicTime? {
+    func heartbeatOverdueTime(of host: String) -> MonotonicTime? {
         guard awaited.contains(host), let known = hosts[host] else { return nil }
         return max(known.heardAt, known.deadline.subtractingClamped(Limits.refutationDuration))
     }
 
-    func isOverdue(_ host: String, at now: MonotonicTime) -> Bool {
-        overdueTime(of: host).map { $0 <= now } ?? false
+    func isHeartbeatOverdue(_ host: String, at now: MonotonicTime) -> Bool {
+        heartbeatOverdueTime(of: host).map { $0 <= now } ?? false
     }
 
     /// The awaited hosts that would have to be reported to the other hosts if their heartbeats became overdue.
@@ -113,10 +113,10 @@ extension DomainKnowledge {
     /// Handles another host's report that `host` is silent.
     ///
     /// - Returns: whether this host has started awaiting its heartbeat as a result.
-    mutating func suspect(_ host: String, at now: MonotonicTime) -> Bool {
+    mutating func handleSilenceReport(about host: String, at now: MonotonicTime) -> Bool {
         let since = (now + Limits.refutationDuration).subtractingClamped(Limits.hostSilenceTimeout)
         guard let known = hosts[host], !awaited.contains(host), known.heardAt <= since else { return false }
-        awaitHeartbeat(host, since: since)
+        startAwaitingHeartbeat(from: host, since: since)
         return true
     }
 
@@ -127,7 +127,9 @@ extension DomainKnowledge {
     mutating func selectHostsToProbe(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
         guard hosts.count > Limits.watchedHosts else {
             neighbours = nil
-            for host in hosts.keys where !awaited.contains(host) { awaitHeartbeat(host, since: now) }
+            for host in hosts.keys where !awaited.contains(host) {
+                startAwaitingHeartbeat(from: host, since: now)
+            }
             return nil
         }
         if ring.isEmpty {
@@ -142,7 +144,7 @@ extension DomainKnowledge {
         if turn % Limits.probeBeats == 0 {
             further.insert(ring[Int(turn / Limits.probeBeats % UInt64(ring.count))])
         }
-        for host in further where !awaited.contains(host) { awaitHeartbeat(host, since: now) }
+        for host in further where !awaited.contains(host) { startAwaitingHeartbeat(from: host, since: now) }
         let lost = dead.sorted()
         let count = min(lost.count, Limits.askedDeadMaximum)
         let inTurn = (0..<count).map { lost[(Int(turn % UInt64(lost.count)) * count + $0) % lost.count] }
@@ -155,7 +157,7 @@ extension DomainKnowledge {
         var (found, wanted) = ([String](), Limits.watchedHosts / 2)
         for host in side where !earlier.contains(host) {
             guard found.count < wanted else { break }
-            if !isOverdue(host, at: now) {
+            if !isHeartbeatOverdue(host, at: now) {
                 found.append(host)
             } else if let known = hosts[host], known.beats > 0, now - known.deadline < Limits.returnDuration {
                 wanted += 2
@@ -183,7 +185,7 @@ extension DomainKnowledge {
     mutating func updateLiveness(at now: MonotonicTime) {
         let dead = awaited.filter { !isAlive($0, at: now) }
         held = held.filter { dead.contains($0.key) && now < $0.value }
-        holdAssignmentsIfMassSilence(dead.subtracting(self.dead), at: now)
+        delayFailoverIfManyHostsSilent(dead.subtracting(self.dead), at: now)
         let absent = awaited.filter { name in
             held[name] != nil
                 || hosts[name].map {
@@ -191,21 +193,21 @@ extension DomainKnowledge {
                 }
                     == true
         }
-        updateRebootingHosts(among: dead, at: now)
+        updateRebootingHosts(deadHosts: dead, at: now)
         guard dead != self.dead || absent != self.absent || areHostsChanged else { return }
         let living: Set<String> = Set(hosts.keys).subtracting(dead)
         for name in living.symmetricDifference(self.living).union(absent.symmetricDifference(self.absent)) {
-            if let known = hosts[name] { recheckAssignments(of: known.hostStatus) }
+            if let known = hosts[name] { markAssignedWorkloadsForRecheck(of: known.hostStatus) }
         }
         (self.living, self.dead, self.absent, areHostsChanged, changedAt) = (living, dead, absent, false, now)
     }
 
-    private mutating func updateRebootingHosts(among dead: Set<String>, at now: MonotonicTime) {
+    private mutating func updateRebootingHosts(deadHosts dead: Set<String>, at now: MonotonicTime) {
         let awaited: Set<String> = dead.filter { name in
             guard let known = hosts[name], known.beats > 0 else { return false }
             return !known.hostStatus.details.returning.isEmpty && now - known.heardAt < Limits.rebootDuration
         }
-        if awaited != rebooting { markAllForRecheck() }
+        if awaited != rebooting { markAllWorkloadsForRecheck() }
         rebooting = awaited
     }
 
@@ -214,12 +216,12 @@ extension DomainKnowledge {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
 
-    private mutating func holdAssignmentsIfMassSilence(_ lost: Set<String>, at now: MonotonicTime) {
+    private mutating func delayFailoverIfManyHostsSilent(_ lost: Set<String>, at now: MonotonicTime) {
         let heard: [String] = lost.filter { hosts[$0]?.beats != 0 }.sorted()
         guard !heard.isEmpty else { return }
         let silent: Int = awaited.count { name in
             guard let known = hosts[name], known.beats > 0 else { return false }
-            return isOverdue(name, at: now) && now - known.deadline < Limits.massSilenceDuration
+            return isHeartbeatOverdue(name, at: now) && now - known.deadline < Limits.massSilenceDuration
         }
         let isDeaf: Bool = now - anyHeardAt >= Limits.refutationDuration
         guard silent >= Limits.massSilenceHostsMinimum, silent * 3 > hosts.count + 1 || isDeaf else { return }

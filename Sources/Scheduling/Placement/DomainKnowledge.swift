@@ -30,7 +30,7 @@ struct DomainKnowledge: Sendable {
     }
 
     var hosts: [String: KnownHost] = [:]
-    private(set) var specs: [WorkloadName: PlacedSpec] = [:]
+    private(set) var specs: [WorkloadName: SchedulingSpec] = [:]
     /// The workloads that are configured to run one instance on every host.
     private(set) var everywhere: Set<WorkloadName> = []
     /// The autoscaled workloads.
@@ -72,7 +72,7 @@ struct DomainKnowledge: Sendable {
     /// The removed hosts, each with the wall clock time of its removal.
     private var forgotten: [String: UInt64] = [:]
 
-    mutating func update(_ spec: PlacedSpec) {
+    mutating func update(_ spec: SchedulingSpec) {
         let name = spec.workload
         var spec = spec
         spec.scaled = specs[name]?.scaled
@@ -87,14 +87,14 @@ struct DomainKnowledge: Sendable {
     }
 
     mutating func removeSpec(_ name: WorkloadName) {
-        var spec = PlacedSpec(workload: name, version: 0)
+        var spec = SchedulingSpec(workload: name, version: 0)
         spec.isRemoved = true
         update(spec)
         specs[name] = nil
     }
 
     /// Sets the number of instances of an autoscaled workload.
-    mutating func scale(_ name: WorkloadName, to count: UInt64) {
+    mutating func setInstanceCount(of name: WorkloadName, to count: UInt64) {
         guard let before = specs[name]?.count else { return }
         specs[name]?.scaled = count
         if specs[name]?.count != before { doubts.insert(name) }
@@ -108,7 +108,7 @@ struct DomainKnowledge: Sendable {
             // Treat a new host as alive for now. Its liveness is confirmed when a new heartbeat arrives.
             hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
             (areHostsChanged, ring) = (true, [])
-            awaitHeartbeat(other.host, since: now)
+            startAwaitingHeartbeat(from: other.host, since: now)
             return updateSlotIndexes(nil, other)
         }
         guard other.isLater(than: known.hostStatus) else { return }
@@ -124,7 +124,7 @@ struct DomainKnowledge: Sendable {
             other.host, beat: early.beat, of: early.run, [:], at: max(early.at, known.heardAt))
     }
 
-    mutating func removeHost(_ host: String, before time: UInt64) {
+    mutating func removeHost(_ host: String, ifStartedBy time: UInt64) {
         forgotten[host] = time
         guard let known = hosts[host], known.hostStatus.begun <= time else { return }
         hosts[host] = nil
@@ -135,11 +135,12 @@ struct DomainKnowledge: Sendable {
     }
 
     /// Accepts statuses from a removed host again. Returns whether the host had been removed.
-    mutating func readmit(_ host: String) -> Bool { forgotten.removeValue(forKey: host) != nil }
+    mutating func readmitHost(_ host: String) -> Bool { forgotten.removeValue(forKey: host) != nil }
 
     private mutating func updateSlotIndexes(_ old: HostStatus?, _ new: HostStatus) {
         let host = new.host
-        func note<Value>(_ old: [Slot: Value], _ new: [Slot: Value], in places: inout [Slot: [String]]) {
+        func updateIndex<Value>(_ old: [Slot: Value], _ new: [Slot: Value], in places: inout [Slot: [String]])
+        {
             for slot in old.keys where new[slot] == nil {
                 places[slot]?.removeAll { $0 == host }
                 if places[slot]?.isEmpty == true { places[slot] = nil }
@@ -147,9 +148,9 @@ struct DomainKnowledge: Sendable {
             for slot in new.keys where old[slot] == nil { places[slot, default: []].append(host) }
         }
         if let known = hosts[host], known.beats >= DomainKnowledge.surelyLiving { recordServingSlots(new) }
-        note(old?.assignments ?? [:], new.assignments, in: &claimants)
-        note(old?.reservations ?? [:], new.reservations, in: &askers)
-        recheckChanges(from: old, to: new)
+        updateIndex(old?.assignments ?? [:], new.assignments, in: &claimants)
+        updateIndex(old?.reservations ?? [:], new.reservations, in: &askers)
+        markChangedWorkloadsForRecheck(from: old, to: new)
     }
 
     /// The number of heartbeats after which a host's status is known to be from its current run.
@@ -163,17 +164,17 @@ struct DomainKnowledge: Sendable {
 
     // MARK: Marking workloads to be checked again
 
-    mutating func markAllForRecheck() { doubts = Set(specs.keys) }
+    mutating func markAllWorkloadsForRecheck() { doubts = Set(specs.keys) }
 
     /// Marks the workloads assigned to `host` for checking. A host that comes or goes affects only its own slots.
-    mutating func recheckAssignments(of host: HostStatus) {
+    mutating func markAssignedWorkloadsForRecheck(of host: HostStatus) {
         for slot in host.assignments.keys { doubts.insert(slot.workload) }
     }
 
     /// Marks the workloads whose slots may have been opened or filled by a change in a host's status.
-    mutating func recheckChanges(from old: HostStatus?, to new: HostStatus) {
-        guard let old else { return recheckAssignments(of: new) }
-        guard old.duty == new.duty, old.labels == new.labels else { return markAllForRecheck() }
+    mutating func markChangedWorkloadsForRecheck(from old: HostStatus?, to new: HostStatus) {
+        guard let old else { return markAssignedWorkloadsForRecheck(of: new) }
+        guard old.duty == new.duty, old.labels == new.labels else { return markAllWorkloadsForRecheck() }
         doubts.formUnion(old.details.returning.symmetricDifference(new.details.returning))
         for (slot, claim) in new.assignments where old.assignments[slot] != claim {
             doubts.insert(slot.workload)

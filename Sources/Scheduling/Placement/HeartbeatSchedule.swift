@@ -71,7 +71,7 @@ extension HostPlacer {
     /// The time at which `makeHeartbeatIfDue` must be called next.
     package var nextHeartbeatTime: MonotonicTime {
         let overdueAt: MonotonicTime? = knowledge.reportableHosts.filter { !watch.reported.contains($0) }
-            .compactMap(knowledge.overdueTime).min()
+            .compactMap(knowledge.heartbeatOverdueTime).min()
         return min(
             watch.dueAt ?? watch.sentAt,
             overdueAt.map { max($0, earliestHeartbeatTime) } ?? watch.dueAt ?? watch.sentAt)
@@ -82,19 +82,19 @@ extension HostPlacer {
     }
 
     /// Schedules the next two heartbeats to go to all hosts, and brings the first one forward.
-    package mutating func scheduleBroadcast(at now: MonotonicTime) {
+    package mutating func scheduleHeartbeatBroadcast(at now: MonotonicTime) {
         watch.broadcastsLeft = 2
-        advanceHeartbeat(at: now)
+        bringHeartbeatForward(at: now)
     }
 
-    private mutating func advanceHeartbeat(at now: MonotonicTime) {
+    private mutating func bringHeartbeatForward(at now: MonotonicTime) {
         watch.dueAt = watch.dueAt.map { min($0, max(now, earliestHeartbeatTime)) }
     }
 
     /// Returns this host's next heartbeat, or nil if none is due.
     package mutating func makeHeartbeatIfDue(at now: MonotonicTime) -> Heartbeat? {
         guard nextHeartbeatTime <= now else { return nil }
-        updateSlowdown(at: now)
+        updateTimeoutMultiplier(at: now)
         watch.number += 1
         (watch.sentAt, watch.dueAt) = (now, now + Limits.heartbeatInterval)
         watch.unreturned = watch.unreturned ?? (watch.number, now)
@@ -107,7 +107,7 @@ extension HostPlacer {
                 number: watch.number, recipients: nil,
                 requests: HeartbeatRequests(slowdown: knowledge.slowdown))
         }
-        let overdue = Set(knowledge.reportableHosts.filter { knowledge.isOverdue($0, at: now) })
+        let overdue = Set(knowledge.reportableHosts.filter { knowledge.isHeartbeatOverdue($0, at: now) })
         if !overdue.isSubset(of: watch.reported) { watch.broadcastsLeft = max(watch.broadcastsLeft, 1) }
         watch.reported = overdue.union(watch.reported.filter(knowledge.reportableHosts.contains))
         let isMost: Bool = asked.count > max(Limits.askedHostsMaximum, knowledge.hosts.count / 2)
@@ -147,16 +147,16 @@ extension HostPlacer {
         for name in requests.missed {
             if name == own {
                 watch.broadcastsLeft = max(watch.broadcastsLeft, 1)
-                advanceHeartbeat(at: now)
-            } else if knowledge.suspect(name, at: now) {
+                bringHeartbeatForward(at: now)
+            } else if knowledge.handleSilenceReport(about: name, at: now) {
                 watch.reported.insert(name)
-                advanceHeartbeat(at: now)
+                bringHeartbeatForward(at: now)
             }
         }
     }
 
     /// Makes an almost due heartbeat due now. Hosts thus align their heartbeats, and each host wakes only once to handle all of them.
-    mutating func alignHeartbeat(at now: MonotonicTime) {
+    mutating func makeNearlyDueHeartbeatDue(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }
 
@@ -169,7 +169,7 @@ extension HostPlacer {
         watch.unreturned = beat == watch.number ? nil : (watch.number, watch.sentAt)
     }
 
-    private mutating func updateSlowdown(at now: MonotonicTime) {
+    private mutating func updateTimeoutMultiplier(at now: MonotonicTime) {
         let times: [MonotonicTime] = [watch.dueAt, watch.unreturned?.sentAt].compactMap { $0 }
         let isLate: Bool = watch.wasLate || times.contains { now - $0 >= Limits.latenessMinimum }
         watch.wasLate = false

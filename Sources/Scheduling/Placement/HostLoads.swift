@@ -24,21 +24,25 @@ struct HostLoads {
 
     init(_ knowledge: DomainKnowledge, _ own: HostStatus) {
         for host in [own] + knowledge.living.compactMap({ knowledge.hosts[$0]?.hostStatus }) {
-            for slot in host.assignments.keys { add(knowledge.specs[slot.workload], on: host.host) }
+            for slot in host.assignments.keys {
+                addResourceRequest(knowledge.specs[slot.workload], on: host.host)
+            }
             for (slot, ask) in host.reservations {
                 let asked = ask.host
                 let hostStatus = asked == own.host ? own : knowledge.hosts[asked]?.hostStatus
-                if hostStatus?.assignments[slot] == nil { add(knowledge.specs[slot.workload], on: asked) }
+                if hostStatus?.assignments[slot] == nil {
+                    addResourceRequest(knowledge.specs[slot.workload], on: asked)
+                }
             }
         }
     }
 
-    private mutating func add(_ spec: PlacedSpec?, on host: String) {
+    private mutating func addResourceRequest(_ spec: SchedulingSpec?, on host: String) {
         loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.ResourceRequest())
     }
 
     /// Counts each host's assignments and reservations of the workload.
-    mutating func countInstances(_ spec: PlacedSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
+    mutating func countInstances(_ spec: SchedulingSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
         guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
         for number in 0..<spec.count {
@@ -56,12 +60,12 @@ struct HostLoads {
         siblings = (spec.workload, counts)
     }
 
-    mutating func add(_ slot: Slot, _ spec: PlacedSpec, on host: String) {
-        add(spec, on: host)
+    mutating func addInstance(_ slot: Slot, _ spec: SchedulingSpec, on host: String) {
+        addResourceRequest(spec, on: host)
         siblings?.counts[host, default: 0] += 1
     }
 
-    func hasRoom(on host: HostStatus, for spec: PlacedSpec) -> Bool {
+    func hasRoom(on host: HostStatus, for spec: SchedulingSpec) -> Bool {
         let used = loads[host.host]?.reserved ?? PlacementSettings.ResourceRequest()
         let need = spec.placement.reserve
         return (need.memory == 0 || used.memory + need.memory <= host.capacity.memory)
@@ -69,7 +73,7 @@ struct HostLoads {
     }
 
     /// Returns a host's sort key for placement, lowest first: its number of instances of the workload, then how full it would be.
-    func sortKey(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
+    func sortKey(of host: HostStatus, for spec: SchedulingSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
         load.add(spec.placement.reserve)
         // Use parts per million, because with less precision all small loads on a large host would be equal.

@@ -7,7 +7,7 @@ import Workloads
 
 package struct HostPlacementReport: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
-    package enum Obstacle: Hashable, Sendable {
+    package enum ExclusionReason: Hashable, Sendable {
         case duty(HostStatus.SchedulingStatus)
         /// The workload must not run twice, and is bound to the named home host.
         case home(String)
@@ -15,7 +15,7 @@ package struct HostPlacementReport: Hashable, Sendable {
         case volume(String, on: [String])
     }
 
-    package enum Verdict: Hashable, Sendable {
+    package enum PlacementOutcome: Hashable, Sendable {
         case silent
         case runs([Slot])
         /// The host is starting these instances, at least one of which isn't ready yet.
@@ -24,16 +24,16 @@ package struct HostPlacementReport: Hashable, Sendable {
         case refuses
         /// The host is the workload's home host, and starts it once it has stopped on the named host.
         case follows(String, isAlive: Bool)
-        case barred(Obstacle)
+        case barred(ExclusionReason)
         case could
     }
 
     package let host: String
-    package let verdict: Verdict
+    package let verdict: PlacementOutcome
     /// The host's reason for refusing the workload's newest version, if it does.
     package let refusal: HostStatus.Refusal?
-    package let waits: [BudgetWait]
-    package var pressure: HostPressure?
+    package let waits: [DisruptionBudgetWait]
+    package var pressure: HostResourcePressure?
 
     package var isStarting: Bool { if case .starts = verdict { true } else { false } }
     /// Whether the host has no instance of the workload, but could run one.
@@ -52,7 +52,7 @@ extension HostPlacer {
         let past = MonotonicTime(nanoseconds: 0)
         let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)
         self.init(host: list.host, begun: 0)
-        for work in list.works { knowledge.update(PlacedSpec(work)) }
+        for work in list.works { knowledge.update(SchedulingSpec(work)) }
         for (status, isAlive) in hosts {
             guard status.host != list.host else {
                 hostStatus = status
@@ -62,11 +62,11 @@ extension HostPlacer {
             if isAlive { _ = knowledge.recordHeartbeat(status.host, beat: 1, of: nil, [:], at: now) }
         }
         knowledge.updateLiveness(at: now)
-        updateInstanceCounts(isNewcomer: true, at: now)
+        updateInstanceCounts(hasJustConnected: true, at: now)
     }
 
     /// Returns each host's placement status for the workload. Hosts count as alive if they were at the last placement decision.
-    package func hostResponses(to name: WorkloadName) -> [HostPlacementReport] {
+    package func placementReports(for name: WorkloadName) -> [HostPlacementReport] {
         guard let spec = specs[name] else { return [] }
         return allHosts.map { host in
             guard isHostAlive(host.host) else {
@@ -74,24 +74,27 @@ extension HostPlacer {
             }
             let slots = host.assignments.keys.filter { $0.workload == name }.sorted()
             let refusal = host.refusals[name].flatMap { $0.version == spec.version ? $0 : nil }
-            let verdict: HostPlacementReport.Verdict =
+            let verdict: HostPlacementReport.PlacementOutcome =
                 if slots.contains(where: { host.assignments[$0]?.standing == .starting }) {
                     .starts(slots)
                 } else if !slots.isEmpty {
                     .runs(slots)
                 } else {
-                    refusal == nil ? eligibility(of: host, spec) : .refuses
+                    refusal == nil ? placementOutcome(on: host, for: spec) : .refuses
                 }
             return HostPlacementReport(
                 host: host.host, verdict: verdict, refusal: refusal,
-                waits: slots.compactMap { budgetWait(of: $0, on: host.host) }, pressure: host.details.pressure
+                waits: slots.compactMap { disruptionBudgetWait(of: $0, on: host.host) },
+                pressure: host.details.pressure
             )
         }
     }
 
     func isHostAlive(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
-    private func eligibility(of host: HostStatus, _ spec: PlacedSpec) -> HostPlacementReport.Verdict {
+    private func placementOutcome(on host: HostStatus, for spec: SchedulingSpec)
+        -> HostPlacementReport.PlacementOutcome
+    {
         if host.host == spec.placement.home,
             let last = allHosts.first(where: { other in
                 other.assignments.contains { $0.key.workload == spec.workload }
@@ -99,6 +102,6 @@ extension HostPlacer {
         {
             return .follows(last.host, isAlive: isHostAlive(last.host))
         }
-        return obstacle(host, spec).map { .barred($0) } ?? .could
+        return exclusionReason(of: host, for: spec).map { .barred($0) } ?? .could
     }
 }

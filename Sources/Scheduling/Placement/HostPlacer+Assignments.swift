@@ -7,7 +7,7 @@ import Workloads
 extension HostPlacer {
     /// Creates assignments for local instances that the host status lacks, such as those started before this placer. Then updates
     /// the assignments from their instances' states.
-    mutating func adopt(_ launches: [Slot: LocalInstance]) {
+    mutating func syncAssignments(with launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.Assignment(
                 epoch: launch.epoch, version: launch.version, standing: .starting)
@@ -19,7 +19,7 @@ extension HostPlacer {
             // The runner may have applied the new version without a restart.
             if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
             guard launch.version == claim.version else { continue }
-            claim.updateFromLaunch(launch, isLeaving: claim.standing == .leaving)
+            claim.update(from: launch, isHandingOver: claim.standing == .leaving)
             hostStatus.assignments[slot] = claim
         }
     }
@@ -39,24 +39,24 @@ extension HostPlacer {
                 hostStatus.assignments[slot]?.statedSigns = nil
                 if launch == nil { hostStatus.assignments[slot] = nil }
                 if let launch, launch.standing != .ending { orders.append(.end(slot, why: why)) }
-            } else if let order = reconcile(slot, claim, launch, at: now) {
+            } else if let order = reconcileAssignment(slot, claim, launch, at: now) {
                 orders.append(order)
             }
         }
         return orders
     }
 
-    private mutating func reconcile(
+    private mutating func reconcileAssignment(
         _ slot: Slot, _ known: HostStatus.Assignment, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> RunnerInstruction? {
         var claim = known
         var isLeaving = handover?.slot == slot
         if let spec = specs[slot.workload], claim.version != spec.version {
             let hasFailed = isBlockedByFailedVersion(launch, spec)
-            let isNext = isNextToUpdate(of: slot, launch, spec)
+            let isNext = isSlotNextToUpdate(slot, launch, spec)
             // If the disruption budget allows no instance to stop, start the replacement on another host first, as for a single
             // instance.
-            let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
+            let isNeeded = spec.mayMove && disruptionBudgetStatus(of: spec)?.spared == 0
             let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
             isLeaving =
                 isNext && launch?.standing == .ready && (mayOverlap || isNeeded)
@@ -66,7 +66,7 @@ extension HostPlacer {
             let isPrepared =
                 !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
             if isNext, !isLeaving, !hasFailed, isPrepared || launch == nil,
-                mayDisrupt(slot, spec, isChange: true, at: now)
+                budgetAllowsStopping(slot, spec, isUpdate: true, at: now)
             {
                 claim.version = spec.version
             }
@@ -83,13 +83,13 @@ extension HostPlacer {
             hostStatus.refusals[slot.workload] = HostStatus.Refusal(
                 version: claim.version, reason: "it fails here: \(how)", kind: .failing)
         }
-        claim.updateFromLaunch(launch, isLeaving: isLeaving)
+        claim.update(from: launch, isHandingOver: isLeaving)
         return nil
     }
 
     /// Returns whether another live host could start the new version before the old one stops here. A host on which the new
     /// version has failed also counts, so that the old version keeps running.
-    private func canUpdateOnAnotherHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    private func canUpdateOnAnotherHost(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
             guard let host = knowledge.hosts[name]?.hostStatus else { return false }
@@ -107,25 +107,29 @@ extension HostPlacer {
         guard let spec = specs[slot.workload] else { return nil }
         if spec.isRemoved { return "the workload was removed" }
         if spec.isForEachHost {
-            let isRight = slot.number == 0 && !mustHandOver(slot, hostStatus.host)
+            let isRight = slot.number == 0 && !mustHandOverSlot(slot, from: hostStatus.host)
             return isRight ? nil : "this host is no longer eligible"
         }
         if slot.number >= spec.count { return "the instance count was reduced" }
         if !spec.placement.home.isEmpty, spec.placement.home != hostStatus.host {
-            guard facts.leased.contains(slot.workload) || mayDisrupt(slot, spec, isChange: false, at: now)
+            guard
+                facts.leased.contains(slot.workload)
+                    || budgetAllowsStopping(slot, spec, isUpdate: false, at: now)
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
         // Give up a finished job if this host is no longer eligible. Its next version will run on another host, and must not also
         // start here.
-        if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOver(slot, hostStatus.host) {
+        if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOverSlot(slot, from: hostStatus.host) {
             return "this host is no longer eligible"
         }
         // Ignore absent hosts, because a status loaded from disk may be stale and must never stop an instance.
-        let others = otherHolders(of: slot).filter {
+        let others = otherAssignedHosts(of: slot).filter {
             !knowledge.absent.contains($0) && !isFencedByLease(slot.workload, on: $0)
         }
-        if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, hostStatus.host, slot) {
+        if let winner = others.min(by: { hostWinsSlot($0, over: $1, slot: slot) }),
+            hostWinsSlot(winner, over: hostStatus.host, slot: slot)
+        {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
             // Keep this instance running while the other host's instance is starting, or is a different version that hasn't
@@ -137,17 +141,17 @@ extension HostPlacer {
             } else if now - since >= Limits.duplicateGracePeriod {
                 return "the instance is running on \(winner)"
             }
-            scheduleDecision(at: since + Limits.duplicateGracePeriod)
+            scheduleNextDecision(at: since + Limits.duplicateGracePeriod)
         } else {
             duplicatedSince[slot] = nil
         }
-        return reasonToMoveFailing(slot, spec, launch, at: now)
+        return reasonToMoveFailingInstance(slot, spec, launch, at: now)
     }
 
     /// Returns a reason to stop an instance that keeps failing or doesn't start here, so that another host can try. Returns nil
     /// if the instance should stay, for example because no other host is eligible.
-    private mutating func reasonToMoveFailing(
-        _ slot: Slot, _ spec: PlacedSpec, _ launch: LocalInstance?, at now: MonotonicTime
+    private mutating func reasonToMoveFailingInstance(
+        _ slot: Slot, _ spec: SchedulingSpec, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> String? {
         let reason: String
         if let launch {
@@ -160,7 +164,7 @@ extension HostPlacer {
             let since = unstartedSince[slot] ?? now
             unstartedSince[slot] = since
             guard now - since >= Limits.unstartedDuration else {
-                scheduleDecision(at: since + Limits.unstartedDuration)
+                scheduleNextDecision(at: since + Limits.unstartedDuration)
                 return nil
             }
             reason = "the instance could not be started"
@@ -183,7 +187,7 @@ extension HostPlacer {
         return "the instance is failing here and can run on another host"
     }
 
-    func hasFailed(_ spec: PlacedSpec, on host: HostStatus) -> Bool {
+    func hasFailed(_ spec: SchedulingSpec, on host: HostStatus) -> Bool {
         guard let refusal = host.refusals[spec.workload] else { return false }
         return refusal.version == spec.version && refusal.kind == .failed
     }
@@ -194,7 +198,7 @@ extension HostPlacer {
     }
 
     /// Returns the other hosts that are assigned the instance slot and are presumed alive, or on which its job has finished.
-    private func otherHolders(of slot: Slot) -> [String] {
+    private func otherAssignedHosts(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = assignment(of: slot, by: host) else { return false }
             let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
@@ -213,25 +217,25 @@ extension HostPlacer {
         }
     }
 
-    func holders(of slot: Slot) -> [String] {
+    func assignedHosts(of slot: Slot) -> [String] {
         let isOwn = hostStatus.assignments[slot].map { $0.standing != .ending } ?? false
-        return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
+        return otherAssignedHosts(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
     /// Returns whether host `one` wins a contested instance slot over `other`. A host that stays beats one that is handing over.
     /// Next the lower epoch wins, and then the lower host rank.
-    private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
-        func order(_ host: String) -> (Int, UInt64, UInt64) {
+    private func hostWinsSlot(_ one: String, over other: String, slot: Slot) -> Bool {
+        func conflictSortKey(_ host: String) -> (Int, UInt64, UInt64) {
             (
-                mustHandOver(slot, host) ? 1 : 0, assignment(of: slot, by: host)?.epoch ?? .max,
+                mustHandOverSlot(slot, from: host) ? 1 : 0, assignment(of: slot, by: host)?.epoch ?? .max,
                 HostRanking.rank(host, for: slot)
             )
         }
-        return order(one) < order(other)
+        return conflictSortKey(one) < conflictSortKey(other)
     }
 
     /// Returns whether `host` must hand the instance slot over to another host.
-    func mustHandOver(_ slot: Slot, _ host: String) -> Bool {
+    func mustHandOverSlot(_ slot: Slot, from host: String) -> Bool {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
         else { return false }
@@ -248,7 +252,7 @@ extension HostPlacer {
 }
 
 extension HostStatus.Assignment {
-    fileprivate mutating func updateFromLaunch(_ launch: HostPlacer.LocalInstance, isLeaving: Bool) {
+    fileprivate mutating func update(from launch: HostPlacer.LocalInstance, isHandingOver isLeaving: Bool) {
         standing = isLeaving && launch.standing == .ready ? .leaving : launch.reportedStatus
         isOnTrial = launch.isOnTrial
         statedSigns = launch.signs == InstanceFlags(usualFor: standing) ? nil : launch.signs
@@ -257,7 +261,7 @@ extension HostStatus.Assignment {
 
 extension HostPlacer.LocalInstance {
     /// The state published to other hosts.
-    fileprivate var reportedStatus: HostStatus.Assignment.Standing {
+    fileprivate var reportedStatus: HostStatus.Assignment.AssignmentPhase {
         switch standing {
         case .ready: .ready
         case .completed: .completed

@@ -16,10 +16,10 @@ extension HostPlacer {
     }
 
     /// Returns the budget of the workload and its group, or nil if it has none.
-    func budget(of spec: PlacedSpec) -> DisruptionBudgetStatus? {
+    func disruptionBudgetStatus(of spec: SchedulingSpec) -> DisruptionBudgetStatus? {
         guard let budget = spec.placement.budget else { return nil }
-        let slots = slotsSharingBudget(with: spec)
-        let missing = slots.count { slot in !holders(of: slot).contains { isReady(slot, on: $0) } }
+        let slots = slotsSharingDisruptionBudget(with: spec)
+        let missing = slots.count { slot in !assignedHosts(of: slot).contains { isReady(slot, on: $0) } }
         return DisruptionBudgetStatus(
             spared: budget.maximumUnavailable(of: UInt64(slots.count)), missing: UInt64(missing),
             total: UInt64(slots.count))
@@ -29,25 +29,26 @@ extension HostPlacer {
     ///
     /// - Parameter isChange: whether the instance restarts in place for an update. The budget then counts as at least one,
     ///   because a budget of zero would block updates if no other host can start a replacement.
-    mutating func mayDisrupt(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
-    {
-        guard let budget = budget(of: spec), isReady(slot, on: hostStatus.host) else {
+    mutating func budgetAllowsStopping(
+        _ slot: Slot, _ spec: SchedulingSpec, isUpdate isChange: Bool, at now: MonotonicTime
+    ) -> Bool {
+        guard let budget = disruptionBudgetStatus(of: spec), isReady(slot, on: hostStatus.host) else {
             disruptionPendingSince[slot] = nil
             return true
         }
         let since = disruptionPendingSince[slot] ?? now
         disruptionPendingSince[slot] = since
         guard now - since >= Limits.disruptionDelay || knowledge.hosts.isEmpty else {
-            scheduleDecision(at: since + Limits.disruptionDelay)
+            scheduleNextDecision(at: since + Limits.disruptionDelay)
             return false
         }
-        let before = slotsSharingBudget(with: spec).count { $0 < slot && isDisruptionPending($0) }
+        let before = slotsSharingDisruptionBudget(with: spec).count { $0 < slot && isDisruptionPending($0) }
         let spared = isChange ? max(1, budget.spared) : budget.spared
         return budget.missing + UInt64(before) < spared
     }
 
     /// Returns all instance slots that share the workload's disruption budget.
-    private func slotsSharingBudget(with spec: PlacedSpec) -> [Slot] {
+    private func slotsSharingDisruptionBudget(with spec: SchedulingSpec) -> [Slot] {
         guard let budget = spec.placement.budget else { return [] }
         let members =
             budget.group.isEmpty
@@ -67,7 +68,7 @@ extension HostPlacer {
     /// Whether a ready instance will be stopped as soon as the budget allows.
     private func isDisruptionPending(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
-        return holders(of: slot).contains { host in
+        return assignedHosts(of: slot).contains { host in
             guard isReady(slot, on: host), let claim = assignment(of: slot, by: host) else { return false }
             return claim.version != spec.version
                 || !spec.placement.home.isEmpty && spec.placement.home != host
@@ -75,19 +76,19 @@ extension HostPlacer {
     }
 
     /// Describes why the instance's update or move is waiting for the disruption budget. Returns nil if it isn't.
-    func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
+    func disruptionBudgetWait(of slot: Slot, on host: String) -> DisruptionBudgetWait? {
         guard let spec = specs[slot.workload], let rule = spec.placement.budget,
-            let budget = budget(of: spec),
+            let budget = disruptionBudgetStatus(of: spec),
             isReady(slot, on: host), isDisruptionPending(slot)
         else { return nil }
-        return BudgetWait(
+        return DisruptionBudgetWait(
             slot: slot, rule: rule, total: budget.total, ready: budget.total - budget.missing,
             isPermanent: budget.spared == 0)
     }
 }
 
 /// A disruption that waits until enough other instances are ready.
-package struct BudgetWait: Hashable, Sendable {
+package struct DisruptionBudgetWait: Hashable, Sendable {
     package let slot: Slot
     package let rule: AvailabilityBudget
     package let total: UInt64

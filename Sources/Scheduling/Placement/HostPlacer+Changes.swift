@@ -9,11 +9,11 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    func isNextToUpdate(of slot: Slot, _ launch: LocalInstance?, _ spec: PlacedSpec) -> Bool {
+    func isSlotNextToUpdate(_ slot: Slot, _ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
         // An instance that isn't running is updated immediately, because its previous version can no longer be started.
         guard let launch else { return true }
         // A dependency, such as a migration, must run its new version before its dependents do.
-        guard blockingDependency(of: spec, byNewest: true) == nil else { return false }
+        guard blockingDependency(of: spec, newestVersionOnly: true) == nil else { return false }
         switch launch.standing {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
@@ -24,11 +24,11 @@ extension HostPlacer {
         return spec.isForEachHost ? isNextHostToUpdate(slot, spec) : isNextInstanceToUpdate(slot, spec)
     }
 
-    private func isNextInstanceToUpdate(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    private func isNextInstanceToUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         (0..<spec.count).allSatisfy { number in
             let other = Slot(slot.workload, number)
             guard other != slot else { return true }
-            let holders = holders(of: other)
+            let holders = assignedHosts(of: other)
             let claims = holders.filter { host in
                 host == hostStatus.host || knowledge.living.contains(host) || knowledge.absent.contains(host)
             }.compactMap { assignment(of: other, by: $0) }
@@ -41,16 +41,16 @@ extension HostPlacer {
     }
 
     /// Whether it is this host's turn to update a per-host workload. All hosts compute the same order.
-    private func isNextHostToUpdate(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    private func isNextHostToUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: slot)
-        return holders(of: slot).allSatisfy { host in
+        return assignedHosts(of: slot).allSatisfy { host in
             guard host != hostStatus.host, let claim = assignment(of: slot, by: host) else { return true }
             if claim.version == spec.version { return claim.hasProvedStable }
             return HostRanking.rank(host, for: slot) > own
         }
     }
 
-    func isPlaceable(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    func isPlaceable(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return livingHosts.contains { host in
             host.assignments[slot] == nil && mayRunSlot(slot, spec, host)
@@ -60,11 +60,11 @@ extension HostPlacer {
 
     /// Returns whether an update would replace a working instance with a version that has failed somewhere and proved stable
     /// nowhere. The failure is remembered even after the host that reported it is gone.
-    mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: PlacedSpec) -> Bool {
+    mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in
             let slot = Slot(name, number)
-            return holders(of: slot).contains { host in
+            return assignedHosts(of: slot).contains { host in
                 assignment(of: slot, by: host).map { $0.version == spec.version && $0.hasProvedStable }
                     ?? false
             }

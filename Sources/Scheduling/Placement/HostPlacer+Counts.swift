@@ -10,46 +10,49 @@ import Workloads
 extension HostPlacer {
     /// Updates the instance counts of autoscaled workloads. `isNewcomer` means that this host has just connected and makes no
     /// decisions yet.
-    mutating func updateInstanceCounts(isNewcomer: Bool, at now: MonotonicTime) {
+    mutating func updateInstanceCounts(hasJustConnected isNewcomer: Bool, at now: MonotonicTime) {
         for name in scalers.keys where !knowledge.scaled.contains(name) { scalers[name] = nil }
         for name in hostStatus.counts.keys where !knowledge.scaled.contains(name) {
             hostStatus.counts[name] = nil
         }
         for name in knowledge.scaled.sorted() {
             if !isNewcomer, isCoordinator(for: name) {
-                decideCount(name, at: now)
+                decideInstanceCount(name, at: now)
             } else {
                 scalers[name] = nil
                 // Keep publishing this host's count until another live host publishes one.
-                if !isNewcomer, publishedCount(name, excludingSelf: true) != nil {
+                if !isNewcomer, publishedInstanceCount(name, excludingSelf: true) != nil {
                     hostStatus.counts[name] = nil
                 }
             }
-            if let count = publishedCount(name) { knowledge.scale(name, to: count) }
+            if let count = publishedInstanceCount(name) { knowledge.setInstanceCount(of: name, to: count) }
         }
     }
 
-    private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
+    private mutating func decideInstanceCount(_ name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
         // If no host publishes a count, as after a runner restart, start from the instances that this host already has.
         let found =
             hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
             ?? 0
         var scaler =
-            scalers[name] ?? InstanceScaler(publishedCount(name) ?? max(found, UInt64(spec.count)), at: now)
+            scalers[name]
+            ?? InstanceScaler(publishedInstanceCount(name) ?? max(found, UInt64(spec.count)), at: now)
         if scaler.next <= now {
-            let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map { usage(of: Slot(name, $0)) }
-            scaler.decide(usages, range, spec.placement.reserve, at: now)
+            let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map {
+                resourceUsage(of: Slot(name, $0))
+            }
+            scaler.updateInstanceCount(usages, range, spec.placement.reserve, at: now)
         }
         scalers[name] = scaler
-        scheduleDecision(at: scaler.next)
+        scheduleNextDecision(at: scaler.next)
         let count = range.clamped(scaler.count)
         hostStatus.counts[name] = HostStatus.DesiredInstanceCount(number: count, reason: scaler.reason)
     }
 
     /// Returns the resource usage of a ready instance, on whichever host it runs.
-    private func usage(of slot: Slot) -> InstanceScaler.Usage? {
-        for host in holders(of: slot) {
+    private func resourceUsage(of slot: Slot) -> InstanceScaler.Usage? {
+        for host in assignedHosts(of: slot) {
             guard let standing = assignment(of: slot, by: host)?.standing,
                 standing == .ready || standing == .leaving
             else { continue }
@@ -60,7 +63,7 @@ extension HostPlacer {
     }
 
     /// Returns the count from the best-ranked host that publishes one.
-    private func publishedCount(_ name: WorkloadName, excludingSelf: Bool = false) -> UInt64? {
+    private func publishedInstanceCount(_ name: WorkloadName, excludingSelf: Bool = false) -> UInt64? {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
         let stated = (others + (excludingSelf ? [] : [hostStatus])).filter { $0.counts[name] != nil }
         return stated.min {
@@ -76,13 +79,13 @@ extension HostPlacer {
         let reason =
             livingHosts
             .compactMap { $0.counts[name] }.first { $0.number == UInt64(spec.count) }?.reason
-        return range.wording(of: UInt64(spec.count), reason ?? "no usage data yet")
+        return range.describeInstanceCount(UInt64(spec.count), reason: reason ?? "no usage data yet")
     }
 }
 
 extension AutoscalingRange {
     /// Formats an instance count for display, such as `3 instances (min 2, max 10): …`.
-    package func wording(of count: UInt64, _ reason: String) -> String {
+    package func describeInstanceCount(_ count: UInt64, reason: String) -> String {
         "\(count) instance\(count == 1 ? "" : "s") (min \(least), max \(most)): \(reason)"
     }
 }

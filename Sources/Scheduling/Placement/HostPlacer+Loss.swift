@@ -15,7 +15,7 @@ extension HostPlacer {
             else {
                 return nil
             }
-            return (slot, holders(of: slot).first ?? chooseHost(slot, spec, [], &loads))
+            return (slot, assignedHosts(of: slot).first ?? chooseHost(slot, spec, [], &loads))
         }
     }
 
@@ -24,7 +24,7 @@ extension HostPlacer {
         var loads = HostLoads(knowledge, hostStatus)
         for spec in names.compactMap({ specs[$0] }) {
             guard loads.hasRoom(on: host, for: spec) else { return false }
-            loads.add(Slot(spec.workload), spec, on: host.host)
+            loads.addInstance(Slot(spec.workload), spec, on: host.host)
         }
         return true
     }

@@ -11,7 +11,7 @@ import Workloads
 extension HostPlacer {
     /// Returns whether a dependency's condition is met. Instances of older versions are ignored if `byNewest` is true, or if the
     /// condition is `completed`.
-    package func isMet(_ need: StartDependency, byNewest: Bool = false) -> Bool {
+    package func isDependencyMet(_ need: StartDependency, newestVersionOnly byNewest: Bool = false) -> Bool {
         guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
         }
@@ -27,26 +27,30 @@ extension HostPlacer {
     /// Returns whether a dependency allows a workload's first start. An instance of the dependency's older version is about to
     /// stop, so it counts only if the dependency's update has failed.
     func isMetForFirstStart(_ need: StartDependency) -> Bool {
-        guard !isMet(need, byNewest: true) else { return true }
-        guard isMet(need), let needed = specs[need.workload] else { return false }
-        return isRefused(need.workload, isClaimed: true)
+        guard !isDependencyMet(need, newestVersionOnly: true) else { return true }
+        guard isDependencyMet(need), let needed = specs[need.workload] else { return false }
+        return isRefusedByHosts(need.workload, isFullyAssigned: true)
             || instances(of: needed).contains {
                 $0.claim.version == needed.version && !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy])
             }
     }
 
     /// Returns the first dependency that blocks a restart or an update.
-    func blockingDependency(of spec: PlacedSpec, byNewest: Bool = false) -> StartDependency? {
-        spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
+    func blockingDependency(of spec: SchedulingSpec, newestVersionOnly byNewest: Bool = false)
+        -> StartDependency?
+    {
+        spec.needs.first {
+            !isDependencyMet($0, newestVersionOnly: byNewest) && !isWorkloadUnplaceable($0.workload)
+        }
     }
 
     /// Whether the workload should run, but no live host runs it or can accept it.
-    func isLost(_ name: WorkloadName) -> Bool {
+    func isWorkloadUnplaceable(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name], spec.count > 0, instances(of: spec).isEmpty else { return false }
         return !isPlaceable(Slot(name), spec)
     }
 
-    mutating func holdForDependencies() {
+    mutating func updateSlotsAwaitingDependencies() {
         replacements = replacements.filter { hostStatus.assignments[$0]?.flags.isEmpty == true }
         var waits: [WorkloadName: Bool] = [:]
         held = []
@@ -59,10 +63,10 @@ extension HostPlacer {
     }
 
     /// Returns the workload's instances on all hosts, except those that are stopping.
-    func instances(of spec: PlacedSpec) -> [PlacedInstance] {
+    func instances(of spec: SchedulingSpec) -> [PlacedInstance] {
         (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
             let slot = Slot(spec.workload, number)
-            return holders(of: slot).compactMap { host in
+            return assignedHosts(of: slot).compactMap { host in
                 assignment(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
             }
         }

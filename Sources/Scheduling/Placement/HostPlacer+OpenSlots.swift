@@ -5,20 +5,21 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func fillOpenSlots(at now: MonotonicTime) -> [RunnerInstruction] {
+    mutating func placeUnassignedSlots(at now: MonotonicTime) -> [RunnerInstruction] {
         var orders = knowledge.everywhere.isEmpty ? [] : assignPerHostSlots()
-        updateOpenSlots()
+        updateUnassignedSlots()
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
             guard let spec = specs[name] else { continue }
             let areMet = spec.needs.allSatisfy(isMetForFirstStart)
-            refuseIfFull(spec)
+            recordRefusalIfNoCapacity(spec)
             for slot in openSlots[name] ?? []
-            where shouldAssignHere(slot, spec, mayStart: areMet || isReplacement(slot, spec), &loads, at: now)
+            where shouldAssignHere(
+                slot, spec, mayStart: areMet || replacesLostInstance(slot, spec), &loads, at: now)
             {
-                if isReplacement(slot, spec) { replacements.insert(slot) }
+                if replacesLostInstance(slot, spec) { replacements.insert(slot) }
                 orders.append(assignToThisHost(slot, spec))
-                refuseIfFull(spec)
+                recordRefusalIfNoCapacity(spec)
             }
         }
         appliedHere.removeAll()
@@ -31,13 +32,13 @@ extension HostPlacer {
         var orders: [RunnerInstruction] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
             guard let spec = specs[name] else { continue }
-            refuseIfFull(spec)
+            recordRefusalIfNoCapacity(spec)
             if isEligible(hostStatus, for: spec) { orders.append(assignToThisHost(Slot(name), spec)) }
         }
         return orders
     }
 
-    private mutating func refuseIfFull(_ spec: PlacedSpec) {
+    private mutating func recordRefusalIfNoCapacity(_ spec: SchedulingSpec) {
         guard isEligible(hostStatus, for: spec), let resourceShortage = resourceShortage(for: spec) else {
             return
         }
@@ -45,7 +46,7 @@ extension HostPlacer {
             version: spec.version, reason: resourceShortage)
     }
 
-    private mutating func assignToThisHost(_ slot: Slot, _ spec: PlacedSpec) -> RunnerInstruction {
+    private mutating func assignToThisHost(_ slot: Slot, _ spec: SchedulingSpec) -> RunnerInstruction {
         let epoch = spec.isForEachHost ? 1 : localAssignmentEpoch(of: slot)
         hostStatus.assignments[slot] = HostStatus.Assignment(
             epoch: epoch, version: spec.version, standing: .starting)
@@ -54,7 +55,7 @@ extension HostPlacer {
         return .start(slot, epoch: epoch, version: spec.version)
     }
 
-    private mutating func updateOpenSlots() {
+    private mutating func updateUnassignedSlots() {
         for name in knowledge.doubts {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
@@ -65,7 +66,7 @@ extension HostPlacer {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isFencedByLease(name, on: $0) }
                 }
-                return holders(of: slot).allSatisfy { mustHandOver(slot, $0) }
+                return assignedHosts(of: slot).allSatisfy { mustHandOverSlot(slot, from: $0) }
             }
             if !open.isEmpty, !knowledge.isReservedAcrossReboot(name) { openSlots[name] = open }
         }
@@ -79,9 +80,9 @@ extension HostPlacer {
 
     /// Returns whether the slot's next instance replaces a lost one, and so needn't wait for its dependencies. That is so if the
     /// slot has served before and no instance of an older version still holds it.
-    private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+    private func replacesLostInstance(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         knowledge.served.contains(slot)
-            && !holders(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
+            && !assignedHosts(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
     }
 
     // MARK: Reservations
@@ -90,27 +91,27 @@ extension HostPlacer {
     ///
     /// - Parameter mayStart: whether the dependencies are satisfied. A reservation implies that they are.
     private mutating func shouldAssignHere(
-        _ slot: Slot, _ spec: PlacedSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
+        _ slot: Slot, _ spec: SchedulingSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
         if hostStatus.details.returning.contains(slot.workload), hostStatus.assignments[slot] == nil,
             mayRunSlot(slot, spec, hostStatus)
         {
             return mayStart
         }
-        let epoch = nextEpoch(of: slot)
+        let epoch = nextAssignmentEpoch(of: slot)
         // A reservation with an earlier epoch has already led to an assignment.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdrawReservation(slot) }
-        func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
+        func hostRank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let reservations = (knowledge.askers[slot] ?? []).compactMap {
             asker -> (rank: UInt64, host: String)? in
             guard knowledge.living.contains(asker),
                 let ask = knowledge.hosts[asker]?.hostStatus.reservations[slot],
                 ask.epoch >= epoch
             else { return nil }
-            return (rank(asker), ask.host)
+            return (hostRank(asker), ask.host)
         }
         if let first = reservations.min(by: { $0.rank < $1.rank }),
-            hostStatus.reservations[slot] == nil || first.rank < rank(hostStatus.host)
+            hostStatus.reservations[slot] == nil || first.rank < hostRank(hostStatus.host)
         {
             withdrawReservation(slot)
             return first.host == hostStatus.host && hostStatus.assignments[slot] == nil
@@ -127,7 +128,8 @@ extension HostPlacer {
     ///
     /// - Returns: the host that should run the slot, or nil if none can.
     private mutating func reserveHost(
-        for slot: Slot, _ spec: PlacedSpec, _ epoch: UInt64, _ loads: inout HostLoads?, at now: MonotonicTime
+        for slot: Slot, _ spec: SchedulingSpec, _ epoch: UInt64, _ loads: inout HostLoads?,
+        at now: MonotonicTime
     ) -> String? {
         var timedOutHosts: Set<String> = []
         if let asked = hostStatus.reservations[slot]?.host, let own = ownReservations[slot] {
@@ -137,7 +139,7 @@ extension HostPlacer {
                 let host = knowledge.hosts[asked]?.hostStatus,
                 mayRunSlot(slot, spec, host)
             {
-                scheduleDecision(at: deadline)
+                scheduleNextDecision(at: deadline)
                 return asked
             }
             timedOutHosts = isWithinDeadline ? own.timedOutHosts : own.timedOutHosts.union([asked])
@@ -145,13 +147,13 @@ extension HostPlacer {
         withdrawReservation(slot)
         guard let host = chooseHost(slot, spec, timedOutHosts, &loads) else {
             // Try again later, because the hosts that timed out may respond by then.
-            if !timedOutHosts.isEmpty { scheduleDecision(at: now + Limits.reservationTimeout) }
+            if !timedOutHosts.isEmpty { scheduleNextDecision(at: now + Limits.reservationTimeout) }
             return nil
         }
         guard host != hostStatus.host else { return host }
         hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
-        ownReservations[slot] = OwnReservation(createdAt: now, timedOutHosts: timedOutHosts)
-        scheduleDecision(at: now + reservationTimeout(after: timedOutHosts))
+        ownReservations[slot] = PendingReservation(createdAt: now, timedOutHosts: timedOutHosts)
+        scheduleNextDecision(at: now + reservationTimeout(after: timedOutHosts))
         return host
     }
 
@@ -165,16 +167,16 @@ extension HostPlacer {
 
     /// Returns whether a host may run the instance slot. If the workload has failed everywhere and runs nowhere, a host on which
     /// it failed may retry.
-    func mayRunSlot(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
+    func mayRunSlot(_ slot: Slot, _ spec: SchedulingSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
-        guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
+        guard hasFailed(spec, on: host), assignedHosts(of: slot).isEmpty else { return false }
         var healthy = host
         healthy.refusals[spec.workload] = nil
         return isEligible(healthy, for: spec) && !livingHosts.contains { isEligible($0, for: spec) }
     }
 
     /// Returns an epoch higher than that of every known assignment of the slot.
-    private func nextEpoch(of slot: Slot) -> UInt64 {
+    private func nextAssignmentEpoch(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { assignment(of: slot, by: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
@@ -184,7 +186,7 @@ extension HostPlacer {
     /// loses any conflict with such a host, or with an isolated host that started earlier.
     private func localAssignmentEpoch(of slot: Slot) -> UInt64 {
         max(
-            nextEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
+            nextAssignmentEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
             knowledge.hasReceivedNoHeartbeats ? hostStatus.begun : 0)
     }
 
@@ -192,7 +194,8 @@ extension HostPlacer {
     func isCoordinator(for workload: WorkloadName) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {
-            HostRanking.rank($0, for: Slot(workload)) > own || facts.earlier.isUnaware($0, of: workload)
+            HostRanking.rank($0, for: Slot(workload)) > own
+                || facts.earlier.isUnableToReadOrders($0, of: workload)
         }
     }
 
@@ -200,7 +203,7 @@ extension HostPlacer {
     /// preferred if `prefersThisHost`, and next a host that has the stopped instance. Ties go to the fewest instances of the
     /// workload, and then the lowest load.
     func chooseHost(
-        _ slot: Slot, _ spec: PlacedSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
+        _ slot: Slot, _ spec: SchedulingSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, hostStatus)
         known.countInstances(spec, knowledge, hostStatus)
@@ -219,7 +222,7 @@ extension HostPlacer {
             (known.sortKey(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
-        if let best { known.add(slot, spec, on: best) }
+        if let best { known.addInstance(slot, spec, on: best) }
         loads = known
         return best
     }
@@ -246,7 +249,7 @@ extension HostPlacer {
             if now - since >= Limits.reservationLingerDuration {
                 withdrawReservation(slot)
             } else {
-                scheduleDecision(at: since + Limits.reservationLingerDuration)
+                scheduleNextDecision(at: since + Limits.reservationLingerDuration)
             }
         }
     }

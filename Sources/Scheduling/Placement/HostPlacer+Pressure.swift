@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func evictUnderPressure(at now: MonotonicTime) {
+    mutating func evictInstanceIfUnderPressure(at now: MonotonicTime) {
         guard hostStatus.details.pressure?.isAcute == true else {
             nextEvictionAt = nil
             return
@@ -15,9 +15,9 @@ extension HostPlacer {
         let due =
             handover == nil ? nextEvictionAt ?? now + Limits.disruptionDelay : now + Limits.evictionInterval
         nextEvictionAt = due
-        guard due <= now else { return scheduleDecision(at: due) }
+        guard due <= now else { return scheduleNextDecision(at: due) }
         nextEvictionAt = now + Limits.rebalanceInterval
-        scheduleDecision(at: now + Limits.rebalanceInterval)
+        scheduleNextDecision(at: now + Limits.rebalanceInterval)
         // Evict the instance with the largest memory reservation. Break ties in favour of evicting from the workload with more
         // instances.
         let movable = hostStatus.assignments.compactMap {
@@ -25,7 +25,7 @@ extension HostPlacer {
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,
                 !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.hasProvedStable,
                 !claim.flags.contains(.once),
-                claim.version == spec.version, handoverTarget(for: slot, spec) != nil
+                claim.version == spec.version, replacementHost(for: slot, spec) != nil
             else { return nil }
             return (spec.placement.reserve.memory, spec.count, slot)
         }
@@ -34,7 +34,7 @@ extension HostPlacer {
     }
 
     /// Returns the host that would take over the instance, or nil if there is none or it is under resource pressure.
-    func handoverTarget(for slot: Slot, _ spec: PlacedSpec) -> String? {
+    func replacementHost(for slot: Slot, _ spec: SchedulingSpec) -> String? {
         var loads: HostLoads?
         guard let host = chooseHost(slot, spec, [], &loads),
             livingHosts.contains(where: { $0.host == host && $0.details.pressure == nil })

@@ -24,7 +24,7 @@ package enum WaitReason: Hashable, Sendable {
     case need(StartDependency, DependencyState)
     /// An instance of the new version has yet to prove stable.
     case trial(PlacedInstance, hasFailed: Bool)
-    case budget(BudgetWait)
+    case budget(DisruptionBudgetWait)
 
     /// Whether the wait appears to need intervention.
     package var isStuck: Bool {
@@ -43,7 +43,7 @@ package struct RolloutProgress: Sendable {
         case underWay
         /// An instance of the newest version has exited or is unhealthy.
         case failed(PlacedInstance)
-        /// No host accepts the remaining instances; `hostResponses(to:)` returns the reasons.
+        /// No host accepts the remaining instances; `placementReports(for:)` returns the reasons.
         case refused
     }
 
@@ -63,12 +63,13 @@ extension HostPlacer {
     /// - Parameters:
     ///   - isChange: whether at least one instance must have proved stable.
     ///   - awaitsHealth: whether readiness is also required in host scope.
-    package func progress(
-        of name: WorkloadName, in scope: OrderScope, isChange: Bool = false, awaitsHealth: Bool = false
+    package func rolloutProgress(
+        of name: WorkloadName, in scope: OrderScope, requiresStableInstance isChange: Bool = false,
+        awaitsHealth: Bool = false
     ) -> RolloutProgress {
         var progress = RolloutProgress()
         guard let spec = specs[name] else { return progress }
-        let all = remainingInstances(of: spec)
+        let all = instancesStayingOnTheirHosts(of: spec)
         let newest = all.filter { $0.claim.version == spec.version }
         progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
@@ -78,7 +79,7 @@ extension HostPlacer {
         progress.former = all.filter { $0.claim.version != spec.version && $0.claim.standing != .starting }
         if Set(progress.running.map(\.slot)).count >= Int(spec.count),
             progress.running.count >= progress.wanted,
-            !isChange || progress.running.isEmpty || hasProvedNewestVersion(name)
+            !isChange || progress.running.isEmpty || isNewestVersionProvenStable(name)
         {
             progress.state = .done
             return progress
@@ -86,15 +87,15 @@ extension HostPlacer {
         progress.waitReason = waitReason(of: name, in: scope)
         if let failed = newest.first(where: { hasFailed($0, in: scope) }) {
             progress.state = .failed(failed)
-        } else if isRefused(name, isClaimed: all.count >= progress.wanted) {
+        } else if isRefusedByHosts(name, isFullyAssigned: all.count >= progress.wanted) {
             progress.state = .refused
         }
         return progress
     }
 
-    package func newestInstances(of name: WorkloadName) -> [PlacedInstance] {
+    package func instancesOfNewestVersion(of name: WorkloadName) -> [PlacedInstance] {
         guard let spec = specs[name] else { return [] }
-        return remainingInstances(of: spec).filter { $0.claim.version == spec.version }
+        return instancesStayingOnTheirHosts(of: spec).filter { $0.claim.version == spec.version }
     }
 
     /// Returns the instances on live hosts that the deployment order no longer wants and that haven't exited: those of an earlier
@@ -102,7 +103,7 @@ extension HostPlacer {
     package func retiringInstances(of name: WorkloadName) -> [PlacedInstance] {
         // Skip mesh's own workloads, because hosts of different releases run different port relays for the same order.
         guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
-        let wanted: Set<PlacedInstance> = Set(newestInstances(of: name))
+        let wanted: Set<PlacedInstance> = Set(instancesOfNewestVersion(of: name))
         return livingHosts.flatMap { host -> [PlacedInstance] in
             host.assignments.filter { $0.key.workload == name && !$0.value.hasFinishedRun }.map {
                 PlacedInstance(slot: $0.key, host: host.host, claim: $0.value)
@@ -111,19 +112,19 @@ extension HostPlacer {
     }
 
     /// Whether an instance has shown that the newest version works.
-    package func hasProvedNewestVersion(_ name: WorkloadName) -> Bool {
+    package func isNewestVersionProvenStable(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.hasProvedStable }
     }
 
     /// Returns false if the workload has just failed, and nil if it started too recently to know. Returns true otherwise,
     /// including when nothing is starting or the workload is waiting.
-    package func staysUp(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
-        let progress: RolloutProgress = progress(of: name, in: scope)
-        guard let spec = specs[name], !hasProvedNewestVersion(name), progress.former.isEmpty,
+    package func isStayingUpIfKnown(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
+        let progress: RolloutProgress = rolloutProgress(of: name, in: scope)
+        guard let spec = specs[name], !isNewestVersionProvenStable(name), progress.former.isEmpty,
             progress.waitReason == nil
         else { return true }
-        let answers: [HostPlacementReport] = hostResponses(to: name)
+        let answers: [HostPlacementReport] = placementReports(for: name)
         if instances(of: spec).contains(where: { !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy]) })
             || answers.contains(where: { ($0.refusal?.kind ?? .obstacle) != .obstacle })
         {
@@ -135,30 +136,32 @@ extension HostPlacer {
     /// Returns what blocks the workload's start or update, if anything.
     package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
         guard let spec = specs[name], spec.shouldRun else { return nil }
-        if let need = dependencyWaitReason(of: spec, in: scope, before: []) { return need }
+        if let need = dependencyWaitReason(of: spec, in: scope, dependents: []) { return need }
         let all = instances(of: spec)
         let former = all.filter { $0.claim.version != spec.version }
         guard !former.isEmpty else { return nil }
         if let tried = all.first(where: { $0.claim.version == spec.version && !$0.claim.hasProvedStable }) {
             return .trial(tried, hasFailed: hasFailed(tried, in: scope))
         }
-        return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
+        return former.lazy.compactMap { disruptionBudgetWait(of: $0.slot, on: $0.host) }.first.map {
+            .budget($0)
+        }
     }
 
     /// Returns the workload's instance slots that aren't assigned to any host.
     package func unassignedSlots(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in
-            hostStatus.assignments[slot] == nil && holders(of: slot).isEmpty
+            hostStatus.assignments[slot] == nil && assignedHosts(of: slot).isEmpty
         }
     }
 
     /// Returns the workload's instances, except those that must move to another host.
-    private func remainingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
+    private func instancesStayingOnTheirHosts(of spec: SchedulingSpec) -> [PlacedInstance] {
         guard spec.shouldRun else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
-            (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
+            (host.duty != .drained || !hasOpenHost || spec.hasVolumesOnHomeHost(host))
                 && spec.placement.conditions.allSatisfy(host.meets)
         }.map(\.host)
         return instances(of: spec).filter {
@@ -170,10 +173,12 @@ extension HostPlacer {
         instance.claim.flags.contains(.unhealthy) || scope == .host && instance.claim.flags.contains(.ended)
     }
 
-    func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
-        let answers = hostResponses(to: name)
+    func isRefusedByHosts(_ name: WorkloadName, isFullyAssigned isClaimed: Bool) -> Bool {
+        let answers = placementReports(for: name)
         let isTried = answers.contains(where: \.isStarting)
-        func has(_ kind: HostStatus.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
+        func hasRefusal(_ kind: HostStatus.Refusal.Kind) -> Bool {
+            answers.contains { $0.refusal?.kind == kind }
+        }
         // An instance stays on its previous version if its host can't run the new one.
         let stale =
             specs[name].map { spec in instances(of: spec).filter { $0.claim.version != spec.version } } ?? []
@@ -182,13 +187,15 @@ extension HostPlacer {
                 && stale.contains { $0.host == answer.host && $0.claim.standing != .leaving }
         }
         if isClaimed {
-            return has(.failing) || !isTried && (has(.failed) || isUnprepared)
+            return hasRefusal(.failing) || !isTried && (hasRefusal(.failed) || isUnprepared)
         }
         return !isTried && !answers.contains(where: \.isCandidate)
     }
 
     /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for this one, to detect cycles.
-    private func dependencyWaitReason(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>)
+    private func dependencyWaitReason(
+        of spec: SchedulingSpec, in scope: OrderScope, dependents before: Set<WorkloadName>
+    )
         -> WaitReason?
     {
         guard !spec.needs.isEmpty else { return nil }
@@ -197,27 +204,32 @@ extension HostPlacer {
         if all.count < max(1, Int(spec.count)) {
             need = spec.needs.first { !isMetForFirstStart($0) }
         } else if all.contains(where: { $0.claim.version != spec.version }) {
-            need = blockingDependency(of: spec, byNewest: true)
+            need = blockingDependency(of: spec, newestVersionOnly: true)
         } else {
             need = all.allSatisfy { $0.claim.flags.contains(.started) } ? nil : blockingDependency(of: spec)
         }
-        return need.map { .need($0, state(of: $0, in: scope, before: before.union([spec.workload]))) }
+        return need.map {
+            .need($0, dependencyState(of: $0, in: scope, dependents: before.union([spec.workload])))
+        }
     }
 
-    package func state(of need: StartDependency, in scope: OrderScope, before: Set<WorkloadName> = [])
+    package func dependencyState(
+        of need: StartDependency, in scope: OrderScope, dependents before: Set<WorkloadName> = []
+    )
         -> WaitReason.DependencyState
     {
         guard let needed = specs[need.workload], !needed.isRemoved else { return .unknown }
         guard !before.contains(need.workload) else { return .circular }
         guard needed.shouldRun else { return .stopped }
-        if let other = dependencyWaitReason(of: needed, in: scope, before: before) {
+        if let other = dependencyWaitReason(of: needed, in: scope, dependents: before) {
             return .waits(isStuck: other.isStuck)
         }
-        if isLost(need.workload) { return .lost }
+        if isWorkloadUnplaceable(need.workload) { return .lost }
         guard let instance = instances(of: needed).first(where: { $0.claim.version == needed.version }) else {
             return .instance(nil, isStuck: false)
         }
-        let isOver = instance.claim.standing == .completed || isRefused(need.workload, isClaimed: true)
+        let isOver =
+            instance.claim.standing == .completed || isRefusedByHosts(need.workload, isFullyAssigned: true)
         // A failing health check is irrelevant for a dependency that only has to complete.
         let isFailing =
             hasFailed(instance, in: scope)

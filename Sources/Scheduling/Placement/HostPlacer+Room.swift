@@ -6,14 +6,19 @@ import Workloads
 
 extension HostPlacer {
     /// Returns whether a host's status allows it to run the workload. Capacity isn't checked here.
-    func isEligible(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
-        guard let host, !facts.earlier.isUnaware(host.host, of: spec.workload) else { return false }
-        return obstacle(host, spec) == nil && host.refusals[spec.workload]?.version != spec.version
+    func isEligible(_ host: HostStatus?, for spec: SchedulingSpec) -> Bool {
+        guard let host, !facts.earlier.isUnableToReadOrders(host.host, of: spec.workload) else {
+            return false
+        }
+        return exclusionReason(of: host, for: spec) == nil
+            && host.refusals[spec.workload]?.version != spec.version
     }
 
     /// Returns why a host may not run the workload, or nil if it may.
-    func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostPlacementReport.Obstacle? {
-        if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
+    func exclusionReason(of host: HostStatus, for spec: SchedulingSpec) -> HostPlacementReport
+        .ExclusionReason?
+    {
+        if host.duty != .open, !spec.ignoresDuty, !spec.hasVolumesOnHomeHost(host) { return .duty(host.duty) }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {
             return .home(spec.placement.home)
         }
@@ -25,7 +30,7 @@ extension HostPlacer {
         guard !spec.checksVolumesBeforeStart(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
-                $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty
+                $0.volumes.contains(volume) || !$0.details.volumeCopies(containing: [volume]).isEmpty
             }
             if !there.isEmpty { return .volume(volume, on: there.map(\.host)) }
         }
@@ -45,21 +50,21 @@ extension HostPlacer {
 
     /// Whether the workload has a single instance, and this host has capacity for a second while the first
     /// stops.
-    package func hasRoomForOverlap(_ name: WorkloadName) -> Bool {
+    package func hasRoomForSecondInstance(_ name: WorkloadName) -> Bool {
         specs[name].map { $0.count == 1 && resourceShortage(for: $0) == nil } ?? false
     }
 
     /// Returns the live host that checks for image updates. It must have an operator key for the workload.
     ///
     /// - Parameter origin: the host on which the workload was applied, which has any registry credentials.
-    package func imageUpdateHost(of name: WorkloadName, preferring origin: String?) -> String? {
+    package func hostCheckingImageUpdates(of name: WorkloadName, preferring origin: String?) -> String? {
         let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayDeploy(name) }.map(\.host)
         return able.first { $0 == origin }
             ?? able.min { HostRanking.rank($0, for: Slot(name)) < HostRanking.rank($1, for: Slot(name)) }
     }
 
     /// Describes the resource that is lacking for one more instance; nil if there is room.
-    func resourceShortage(for spec: PlacedSpec) -> String? {
+    func resourceShortage(for spec: SchedulingSpec) -> String? {
         let used = reservedResources
         let need = spec.placement.reserve
         if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {

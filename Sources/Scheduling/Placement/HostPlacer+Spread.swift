@@ -10,16 +10,16 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func rebalance(at now: MonotonicTime) {
+    mutating func rebalanceInstances(at now: MonotonicTime) {
         if let (slot, since) = handover {
-            let isTaken = holders(of: slot).contains { $0 != hostStatus.host }
+            let isTaken = assignedHosts(of: slot).contains { $0 != hostStatus.host }
             let isCurrent = hostStatus.assignments[slot].map {
                 $0.isServing && $0.version == specs[slot.workload]?.version
             }
             // Cancel the handover if no other host accepts the slot in time.
             let hasTimedOut = !isTaken && now - since >= Limits.unstartedDuration
             guard isCurrent != true || hasTimedOut else {
-                if !isTaken { scheduleDecision(at: since + Limits.unstartedDuration) }
+                if !isTaken { scheduleNextDecision(at: since + Limits.unstartedDuration) }
                 return
             }
             handover = nil
@@ -27,10 +27,11 @@ extension HostPlacer {
         }
         guard !knowledge.living.isEmpty, hostStatus.assignments.count > 1 else { return }
         let due = max(nextRebalanceAt ?? now, knowledge.changedAt + Limits.steadyDuration)
-        guard due <= now else { return scheduleDecision(at: due) }
+        guard due <= now else { return scheduleNextDecision(at: due) }
         nextRebalanceAt = now + Limits.rebalanceInterval
-        scheduleDecision(at: now + Limits.rebalanceInterval)
-        let crowded = livingHosts.compactMap { host in surplusInstance(of: host).map { (host.host, $0) } }
+        scheduleNextDecision(at: now + Limits.rebalanceInterval)
+        let crowded = livingHosts.compactMap { host in instanceToRebalance(from: host).map { (host.host, $0) }
+        }
         let isQuiet = livingHosts.allSatisfy { host in
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
@@ -43,7 +44,7 @@ extension HostPlacer {
     }
 
     /// Returns an instance on `host` that could move to a host with at least two fewer instances of its workload.
-    private func surplusInstance(of host: HostStatus) -> Slot? {
+    private func instanceToRebalance(from host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
             guard let spec = specs[name], spec.mayMove, let slot = slots.max() else { continue }
@@ -55,7 +56,7 @@ extension HostPlacer {
                         && !$0.claim.flags.contains(.once)
                 })
             else { continue }
-            guard let target = handoverTarget(for: slot, spec),
+            guard let target = replacementHost(for: slot, spec),
                 all.count(where: { $0.host == target }) + 2 <= slots.count
             else { continue }
             return slot

@@ -28,7 +28,7 @@ import Primitives
 import Workloads
 
 package struct HostPlacer: Sendable {
-    /// The local host's current state, as input to `decide`.
+    /// The local host's current state, as input to `decidePlacement`.
     package struct LocalHostState: Sendable {
         package var duty = HostStatus.SchedulingStatus.open
         package var capacity = PlacementSettings.ResourceRequest()
@@ -51,17 +51,17 @@ package struct HostPlacer: Sendable {
         /// Workloads that mount a local project directory. Their first instance prefers this host, where
         /// edits are visible immediately.
         package var withLiveFiles: Set<WorkloadName> = []
-        package var setbacks: [DeploymentSetback] = []
+        package var setbacks: [OrderProblemReport] = []
         /// Workloads that a lease keeps from running twice.
         package var leased: Set<WorkloadName> = []
-        package var earlier = PlainTextOrderHosts()
+        package var earlier = HostsNeedingPlainTextOrders()
 
         package init() {}
     }
 
     /// A local instance, as reported by the runner.
     package struct LocalInstance: Hashable, Sendable {
-        package enum Standing: Hashable, Sendable {
+        package enum InstancePhase: Hashable, Sendable {
             case starting
             case ready
             case completed
@@ -73,27 +73,27 @@ package struct HostPlacer: Sendable {
 
         package var epoch: UInt64
         package var version: UInt64
-        package var standing: Standing
+        package var standing: InstancePhase
         /// Whether the instance is ready but its version has not yet proved stable.
         package var isOnTrial = false
         /// The instance's flags, or nil for the defaults of its `standing`.
         package var signs: InstanceFlags?
 
-        package init(epoch: UInt64, version: UInt64, standing: Standing) {
+        package init(epoch: UInt64, version: UInt64, standing: InstancePhase) {
             self.epoch = epoch
             self.version = version
             self.standing = standing
         }
     }
 
-    /// An instruction to the runner to start or stop an instance. `decide` repeats it until the runner reports that it was performed.
+    /// An instruction to the runner to start or stop an instance. `decidePlacement` repeats it until the runner reports that it was performed.
     package enum RunnerInstruction: Hashable, Sendable {
         /// Run the slot with this version of its spec, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
         case end(Slot, why: String)
     }
 
-    struct OwnReservation: Sendable {
+    struct PendingReservation: Sendable {
         var createdAt: MonotonicTime
         /// When the slot was first seen to be assigned.
         var assignedAt: MonotonicTime?
@@ -104,10 +104,10 @@ package struct HostPlacer: Sendable {
     package internal(set) var hostStatus: HostStatus
     var knowledge = DomainKnowledge()
     var watch: HeartbeatSchedule
-    package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
+    package var specs: [WorkloadName: SchedulingSpec] { knowledge.specs }
     /// Each workload's slots that are not assigned to a live host, or are being handed over.
     var openSlots: [WorkloadName: [Slot]] = [:]
-    var ownReservations: [Slot: OwnReservation] = [:]
+    var ownReservations: [Slot: PendingReservation] = [:]
     /// Workloads that were applied on this host and that it has yet to place.
     var appliedHere: Set<WorkloadName> = []
     /// When each local slot was found to be running on another host too.
@@ -132,7 +132,7 @@ package struct HostPlacer: Sendable {
     package internal(set) var held: Set<Slot> = []
     /// Slots that replace a lost instance and have yet to start.
     var replacements: Set<Slot> = []
-    /// The local host's state as of the last call to `decide`.
+    /// The local host's state as of the last call to `decidePlacement`.
     var facts = LocalHostState()
     /// The slot being handed over for rebalancing or because of resource pressure.
     var handover: (slot: Slot, since: MonotonicTime)?
@@ -144,7 +144,7 @@ package struct HostPlacer: Sendable {
     /// The last time at which this host was disconnected or suspended, and so may have missed other hosts' statuses.
     private var lastDisconnectedAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
-    /// When `decide` must run again if no update arrives first. A heartbeat may postpone it.
+    /// When `decidePlacement` must run again if no update arrives first. A heartbeat may postpone it.
     package var nextDeadline: MonotonicTime? { .earlier(wakesAt, knowledge.nextLivenessDeadline) }
 
     /// Creates the placer of `host`. `begun` is the runner's wall-clock start time, in milliseconds.
@@ -158,13 +158,13 @@ package struct HostPlacer: Sendable {
     /// Adds or updates a spec.
     ///
     /// - Parameter isNew: whether it was applied on this host, which then coordinates its placement.
-    package mutating func update(_ spec: PlacedSpec, isNew: Bool = false) {
+    package mutating func update(_ spec: SchedulingSpec, isNew: Bool = false) {
         knowledge.update(spec)
         if isNew { appliedHere.insert(spec.workload) }
     }
 
     /// Forgets a workload and its assignments without stopping its instances, so that another placer can take them over.
-    package mutating func releaseWorkload(_ name: WorkloadName) {
+    package mutating func forgetWorkloadWithoutStopping(_ name: WorkloadName) {
         knowledge.removeSpec(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
@@ -190,7 +190,7 @@ package struct HostPlacer: Sendable {
             handleOwnHeartbeat(beat: beat, at: now)
             return false
         }
-        alignHeartbeat(at: now)
+        makeNearlyDueHeartbeatDue(at: now)
         if let requests {
             knowledge.earlier.remove(host)
             handleHeartbeatRequests(requests, of: host, at: now)
@@ -201,13 +201,13 @@ package struct HostPlacer: Sendable {
     }
 
     /// Forgets a host, unless it has restarted since `time`.
-    package mutating func removeHost(_ host: String, before time: UInt64) {
-        knowledge.removeHost(host, before: time)
+    package mutating func removeHost(_ host: String, ifStartedBy time: UInt64) {
+        knowledge.removeHost(host, ifStartedBy: time)
     }
 
     /// Advances this host's start time past `time`. After removing a host, other hosts ignore its statuses with a start time up
     /// to `time`.
-    package mutating func advanceStartTime(after time: UInt64) {
+    package mutating func advanceOwnStartTime(after time: UInt64) {
         hostStatus.begun = max(hostStatus.begun, time + 1)
     }
 
@@ -215,18 +215,18 @@ package struct HostPlacer: Sendable {
     /// that have the start time `run`.
     ///
     /// This happens if the other host's clock was set back, and that host has lost its own last status.
-    package func laterRun(of host: String, than run: UInt64) -> UInt64? {
+    package func knownStartTime(of host: String, ifLaterThan run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
 
     /// Increments the status number, so that other hosts accept the unchanged status again.
-    package mutating func repeatStatus() { hostStatus.number += 1 }
+    package mutating func incrementStatusNumber() { hostStatus.number += 1 }
 
     /// Accepts a forgotten host again.
     ///
     /// - Returns: Whether the host was forgotten.
     @discardableResult
-    package mutating func readmit(_ host: String) -> Bool { knowledge.readmit(host) }
+    package mutating func readmitHost(_ host: String) -> Bool { knowledge.readmitHost(host) }
 
     /// Records a host status, unless a newer one is known.
     package mutating func update(_ other: HostStatus, at now: MonotonicTime) {
@@ -276,7 +276,7 @@ package struct HostPlacer: Sendable {
     }
 
     /// Returns how long a host that is presumed dead has been silent, at least. Returns nil for a live or unknown host.
-    package func silence(of host: String, at now: MonotonicTime) -> MonotonicTime.Duration? {
+    package func silenceDuration(of host: String, at now: MonotonicTime) -> MonotonicTime.Duration? {
         isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
     }
 
@@ -301,14 +301,14 @@ package struct HostPlacer: Sendable {
     }
 
     /// Whether this host has had time to receive the others' statuses since it started or resumed.
-    package func hasCaughtUp(at now: MonotonicTime) -> Bool {
+    package func hasHadTimeToSyncStatuses(at now: MonotonicTime) -> Bool {
         knowledge.hosts.isEmpty || lastDisconnectedAt.map { now - $0 >= Limits.catchUpDuration } ?? true
     }
 
     /// Updates this host's status, and returns the instances to start and stop.
     ///
     /// - Parameter launches: every local instance, in any state.
-    package mutating func decide(
+    package mutating func decidePlacement(
         _ launches: [Slot: LocalInstance], _ facts: LocalHostState, at now: MonotonicTime
     ) -> [RunnerInstruction] {
         detectSuspension(at: now)
@@ -322,7 +322,7 @@ package struct HostPlacer: Sendable {
         self.facts = facts
         hostStatus.setbacks = facts.setbacks
         if hostStatus.duty != before.duty || hostStatus.labels != before.labels {
-            knowledge.markAllForRecheck()
+            knowledge.markAllWorkloadsForRecheck()
         }
         // Any change of version clears the backoff, even if the failed version returns later.
         failures = failures.filter {
@@ -336,25 +336,25 @@ package struct HostPlacer: Sendable {
         }
         knowledge.updateLiveness(at: now)
         if facts.isNewcomer || knowledge.isAwaitingFirstHeartbeat { lastDisconnectedAt = now }
-        adopt(launches)
-        updateInstanceCounts(isNewcomer: facts.isNewcomer, at: now)
+        syncAssignments(with: launches)
+        updateInstanceCounts(hasJustConnected: facts.isNewcomer, at: now)
         var orders: [RunnerInstruction] = []
         if !facts.isNewcomer {
-            rebalance(at: now)
-            evictUnderPressure(at: now)
+            rebalanceInstances(at: now)
+            evictInstanceIfUnderPressure(at: now)
             orders = reconcileAssignments(launches, at: now)
             if hostStatus.assignments != before.assignments {
-                knowledge.recheckChanges(from: before, to: hostStatus)
+                knowledge.markChangedWorkloadsForRecheck(from: before, to: hostStatus)
                 knowledge.recordServingSlots(hostStatus)
             }
-            orders += fillOpenSlots(at: now)
-            holdForDependencies()
+            orders += placeUnassignedSlots(at: now)
+            updateSlotsAwaitingDependencies()
         }
         if hostStatus != before { hostStatus.number += 1 }
         return orders
     }
 
-    mutating func scheduleDecision(at time: MonotonicTime) { wakesAt = .earlier(wakesAt, time) }
+    mutating func scheduleNextDecision(at time: MonotonicTime) { wakesAt = .earlier(wakesAt, time) }
 }
 
 extension Limits {

@@ -19,12 +19,12 @@ extension HostStatus {
         package var needsRegistry: Set<WorkloadName> = []
         /// The namespaces for which the host has the files that they were applied from.
         package var filesOf: Set<String> = []
-        package var runs: [Slot: RunRecord] = [:]
+        package var runs: [Slot: JobRunRecord] = [:]
         /// The epochs of the host's volumes, and the copies that it stores of other hosts' volumes.
         package var volumeRecords: [VolumeRecord] = []
         /// The lineage (history) of each volume, by `NAMESPACE/NAME`. Nil on hosts of earlier releases, which support neither
         /// lineages nor mount roles.
-        package var lineages: [String: LineageRecord]?
+        package var lineages: [String: VolumeLineageRecord]?
         /// An ID that distinguishes the machine from others that have had the same host name, or 0 if unknown.
         package var machine: UInt64 = 0
         /// Whether the host can send and store copies of volumes. Hosts of earlier releases can't.
@@ -34,7 +34,7 @@ extension HostStatus {
         package var instances: [InstanceStatus]?
         /// The host's role in the failover lease of each workload with `takeover`.
         package var leases: [WorkloadName: LeaseStatus] = [:]
-        package var pressure: HostPressure?
+        package var pressure: HostResourcePressure?
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
         package var ports: [GatewayPortStatus]?
@@ -67,16 +67,16 @@ extension HostStatus {
         }
 
         /// Returns the host's volume copies that contain any of these volumes.
-        package func copies(of volumes: [String]) -> [VolumeRecord] {
+        package func volumeCopies(containing volumes: [String]) -> [VolumeRecord] {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }
 
         /// Returns the record of a volume stored on the host, or nil if no deployment order has created one.
-        package func record(of volume: String) -> VolumeRecord? {
+        package func volumeRecord(of volume: String) -> VolumeRecord? {
             volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
         }
 
-        private enum Key {
+        private enum FieldKey {
             static let volumeTimes: UInt64 = 80
             static let operates: UInt64 = 82
             static let own: UInt64 = 84
@@ -97,35 +97,37 @@ extension HostStatus {
 
         /// The CBOR keys of the details. Hosts that don't know a key ignore it.
         static let keys: Set<UInt64> = [
-            Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
-            Key.instances, Key.lineages, Key.machine, Key.imagesOf, Key.needsRegistry, Key.filesOf, Key.runs,
-            Key.generation, Key.returning,
+            FieldKey.volumeTimes, FieldKey.operates, FieldKey.own, FieldKey.volumeRecords, FieldKey.pressure,
+            FieldKey.ports, FieldKey.leases,
+            FieldKey.instances, FieldKey.lineages, FieldKey.machine, FieldKey.imagesOf,
+            FieldKey.needsRegistry, FieldKey.filesOf, FieldKey.runs,
+            FieldKey.generation, FieldKey.returning,
         ]
 
         func write(into fields: inout CBORFields) {
             if !volumeTimes.isEmpty {
-                fields[Key.volumeTimes] = .array(
+                fields[FieldKey.volumeTimes] = .array(
                     volumeTimes.sorted { $0.key < $1.key }.map {
                         .array([.text($0.key), .unsigned($0.value)])
                     })
             }
-            fields[Key.instances] = instances.map { .array($0.map(\.item)) }
-            if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
-            fields[Key.lineages] = lineages.map { .textKeyedMap($0) { $0.item } }
-            if machine != 0 { fields[Key.machine] = .unsigned(machine) }
-            if generation != 0 { fields[Key.generation] = .unsigned(generation) }
+            fields[FieldKey.instances] = instances.map { .array($0.map(\.item)) }
+            if copiesVolumes { fields[FieldKey.volumeRecords] = .array(volumeRecords.map(\.item)) }
+            fields[FieldKey.lineages] = lineages.map { .textKeyedMap($0) { $0.item } }
+            if machine != 0 { fields[FieldKey.machine] = .unsigned(machine) }
+            if generation != 0 { fields[FieldKey.generation] = .unsigned(generation) }
             if !leases.isEmpty {
-                fields[Key.leases] = .array(
+                fields[FieldKey.leases] = .array(
                     leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
             }
-            fields[Key.pressure] = pressure.map(\.item)
-            fields[Key.ports] = ports.map { .array($0.map(\.item)) }
-            if !operates.isEmpty { fields[Key.operates] = .texts(operates) }
-            if !filesOf.isEmpty { fields[Key.filesOf] = .texts(filesOf.sorted()) }
-            if !runs.isEmpty { fields[Key.runs] = runs.item }
+            fields[FieldKey.pressure] = pressure.map(\.item)
+            fields[FieldKey.ports] = ports.map { .array($0.map(\.item)) }
+            if !operates.isEmpty { fields[FieldKey.operates] = .texts(operates) }
+            if !filesOf.isEmpty { fields[FieldKey.filesOf] = .texts(filesOf.sorted()) }
+            if !runs.isEmpty { fields[FieldKey.runs] = runs.item }
             for (key, names) in [
-                (Key.own, own), (Key.imagesOf, imagesOf), (Key.needsRegistry, needsRegistry),
-                (Key.returning, returning),
+                (FieldKey.own, own), (FieldKey.imagesOf, imagesOf), (FieldKey.needsRegistry, needsRegistry),
+                (FieldKey.returning, returning),
             ] where !names.isEmpty {
                 fields[key] = .array(names.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
             }
@@ -133,39 +135,41 @@ extension HostStatus {
 
         init(_ fields: CBORFields) throws(CBORError) {
             let name = "details of a host"
-            for item in try fields.optionalArray(Key.volumeTimes, name) {
+            for item in try fields.optionalArray(FieldKey.volumeTimes, name) {
                 let row = try CBORFields(array: item, of: "volume times")
                 volumeTimes[try row.text(0)] = try row.unsigned(1)
             }
-            pressure = fields[Key.pressure].flatMap(HostPressure.init)
-            ports = fields[Key.ports].map(GatewayPortStatus.decodeList)
-            instances = fields[Key.instances]?.asArray?.compactMap(InstanceStatus.init)
-            copiesVolumes = fields.has(Key.volumeRecords)
-            if fields.has(Key.lineages) {
-                lineages = try fields.textKeyedMap(Key.lineages, name) { try? LineageRecord($0) }
+            pressure = fields[FieldKey.pressure].flatMap(HostResourcePressure.init)
+            ports = fields[FieldKey.ports].map(GatewayPortStatus.decodeList)
+            instances = fields[FieldKey.instances]?.asArray?.compactMap(InstanceStatus.init)
+            copiesVolumes = fields.has(FieldKey.volumeRecords)
+            if fields.has(FieldKey.lineages) {
+                lineages = try fields.textKeyedMap(FieldKey.lineages, name) { try? VolumeLineageRecord($0) }
             }
-            machine = fields[Key.machine]?.asUnsigned ?? 0
-            generation = fields[Key.generation]?.asUnsigned ?? 0
-            volumeRecords = try fields.optionalArray(Key.volumeRecords, name).map(VolumeRecord.init)
-            for item in try fields.optionalArray(Key.leases, name) {
+            machine = fields[FieldKey.machine]?.asUnsigned ?? 0
+            generation = fields[FieldKey.generation]?.asUnsigned ?? 0
+            volumeRecords = try fields.optionalArray(FieldKey.volumeRecords, name).map(VolumeRecord.init)
+            for item in try fields.optionalArray(FieldKey.leases, name) {
                 let row = try CBORFields(array: item, of: "leases")
                 leases[try Slot(row.item(0)).workload] = try LeaseStatus(row.item(1))
             }
-            if fields.has(Key.operates) { operates = try fields.texts(Key.operates, "operated names") }
-            func workloads(_ key: UInt64) throws(CBORError) -> Set<WorkloadName> {
+            if fields.has(FieldKey.operates) {
+                operates = try fields.texts(FieldKey.operates, "operated names")
+            }
+            func decodeWorkloadNames(_ key: UInt64) throws(CBORError) -> Set<WorkloadName> {
                 Set(
                     try fields.optionalArray(key, name).map { (item) throws(CBORError) in
                         try CBORFields(array: item, of: "workloads").workloadName(0)
                     })
             }
-            own = try workloads(Key.own)
-            imagesOf = try workloads(Key.imagesOf)
-            needsRegistry = try workloads(Key.needsRegistry)
-            returning = try workloads(Key.returning)
-            if fields.has(Key.filesOf) {
-                filesOf = Set(try fields.texts(Key.filesOf, "namespaces with files"))
+            own = try decodeWorkloadNames(FieldKey.own)
+            imagesOf = try decodeWorkloadNames(FieldKey.imagesOf)
+            needsRegistry = try decodeWorkloadNames(FieldKey.needsRegistry)
+            returning = try decodeWorkloadNames(FieldKey.returning)
+            if fields.has(FieldKey.filesOf) {
+                filesOf = Set(try fields.texts(FieldKey.filesOf, "namespaces with files"))
             }
-            runs = try [Slot: RunRecord](runs: fields.optionalArray(Key.runs, name))
+            runs = try [Slot: JobRunRecord](runs: fields.optionalArray(FieldKey.runs, name))
         }
     }
 }

@@ -16,7 +16,7 @@ package struct HostStatus: Hashable, Sendable {
 
     /// An instance that the host runs, or is starting.
     package struct Assignment: Hashable, Sendable {
-        package enum Standing: UInt64, Sendable {
+        package enum AssignmentPhase: UInt64, Sendable {
             case starting = 0
             case ready = 1
             /// The instance has run to completion, and must not be run again.
@@ -31,14 +31,14 @@ package struct HostStatus: Hashable, Sendable {
         package var epoch: UInt64
         /// The version of the spec that the instance runs.
         package var version: UInt64
-        package var standing: Standing
+        package var standing: AssignmentPhase
         /// Whether the instance is ready, but hasn't run long enough to prove that its version works.
         package var isOnTrial = false
         /// The instance's explicit flags, or nil if it has the default flags for its `standing`.
         var statedSigns: InstanceFlags?
         package var flags: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
-        package init(epoch: UInt64, version: UInt64, standing: Standing) {
+        package init(epoch: UInt64, version: UInt64, standing: AssignmentPhase) {
             self.epoch = epoch
             self.version = version
             self.standing = standing
@@ -116,7 +116,7 @@ package struct HostStatus: Hashable, Sendable {
     package var reservations: [Slot: Reservation] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
     package var counts: [WorkloadName: DesiredInstanceCount] = [:]
-    package var setbacks: [DeploymentSetback] = []
+    package var setbacks: [OrderProblemReport] = []
     package var details = Details()
 
     package init(host: String, begun: UInt64) {
@@ -140,7 +140,7 @@ package struct HostStatus: Hashable, Sendable {
 // MARK: - Encoding
 
 extension HostStatus {
-    private enum Key {
+    private enum FieldKey {
         static let host: UInt64 = 2
         static let begun: UInt64 = 3
         static let number: UInt64 = 4
@@ -158,25 +158,25 @@ extension HostStatus {
 
     package func encoded() -> [UInt8] {
         var fields = VersionedFields()
-        fields.known[Key.host] = .text(host)
-        fields.known[Key.begun] = .unsigned(begun)
-        fields.known[Key.number] = .unsigned(number)
-        fields.known[Key.duty] = .text(duty.rawValue)
-        fields.known[Key.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
-        fields.known[Key.labels] = .textKeyedMap(labels, as: CBOR.text)
-        fields.known[Key.volumes] = .texts(volumes.sorted())
-        fields.known[Key.assignments] = .array(
+        fields.known[FieldKey.host] = .text(host)
+        fields.known[FieldKey.begun] = .unsigned(begun)
+        fields.known[FieldKey.number] = .unsigned(number)
+        fields.known[FieldKey.duty] = .text(duty.rawValue)
+        fields.known[FieldKey.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
+        fields.known[FieldKey.labels] = .textKeyedMap(labels, as: CBOR.text)
+        fields.known[FieldKey.volumes] = .texts(volumes.sorted())
+        fields.known[FieldKey.assignments] = .array(
             assignments.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
                 let numbers = [claim.epoch, claim.version, claim.standing.rawValue].map { CBOR.unsigned($0) }
                 let signs = claim.statedSigns.map { [CBOR.unsigned($0.rawValue)] } ?? []
                 let isLonger = claim.isOnTrial || !signs.isEmpty
                 return .array([slot.item] + numbers + (isLonger ? [CBOR.bool(claim.isOnTrial)] + signs : []))
             })
-        fields.known[Key.reservations] = .array(
+        fields.known[FieldKey.reservations] = .array(
             reservations.sorted { $0.key < $1.key }.map { slot, ask in
                 .array([slot.item, .text(ask.host), .unsigned(ask.epoch)])
             })
-        fields.known[Key.refusals] = .array(
+        fields.known[FieldKey.refusals] = .array(
             refusals.sorted { $0.key < $1.key }.map { name, refusal in
                 .array([
                     .text(name.namespace), .text(name.name), .unsigned(refusal.version),
@@ -184,61 +184,62 @@ extension HostStatus {
                 ])
             })
         if !counts.isEmpty {
-            fields.known[Key.counts] = .array(
+            fields.known[FieldKey.counts] = .array(
                 counts.sorted { $0.key < $1.key }.map { name, count in
                     .array([
                         .text(name.namespace), .text(name.name), .unsigned(count.number), .text(count.reason),
                     ])
                 })
         }
-        if !setbacks.isEmpty { fields.known[Key.setbacks] = .array(setbacks.map(\.item)) }
+        if !setbacks.isEmpty { fields.known[FieldKey.setbacks] = .array(setbacks.map(\.item)) }
         details.write(into: &fields.known)
         return fields.encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
         let fields = try VersionedFields(
-            canonical: bytes, of: "host status", keys: Key.host...Key.refusals,
-            later: Details.keys.union([Key.counts, Key.setbacks])
+            canonical: bytes, of: "host status", keys: FieldKey.host...FieldKey.refusals,
+            later: Details.keys.union([FieldKey.counts, FieldKey.setbacks])
         ).known
         do throws(CBORError) { try self.init(fields) } catch { throw .malformed(error) }
     }
 
     private init(_ fields: CBORFields) throws(CBORError) {
-        self.init(host: try fields.text(Key.host, "host"), begun: try fields.unsigned(Key.begun, "begun"))
-        number = try fields.unsigned(Key.number, "number")
+        self.init(
+            host: try fields.text(FieldKey.host, "host"), begun: try fields.unsigned(FieldKey.begun, "begun"))
+        number = try fields.unsigned(FieldKey.number, "number")
         // Treat an unknown scheduling status from a later release as cordoned, so that the host gets no new work.
-        duty = SchedulingStatus(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
-        let amounts = try CBORFields(array: fields[Key.capacity], of: "capacity")
+        duty = SchedulingStatus(rawValue: try fields.text(FieldKey.duty, "duty")) ?? .cordoned
+        let amounts = try CBORFields(array: fields[FieldKey.capacity], of: "capacity")
         capacity.memory = try amounts.unsigned(0)
         capacity.processors = try amounts.unsigned(1)
-        labels = try fields.textKeyedMap(Key.labels, "labels", as: \.asText)
-        volumes = Set(try fields.texts(Key.volumes, "volumes"))
-        for item in try fields.array(Key.assignments, "claims") {
+        labels = try fields.textKeyedMap(FieldKey.labels, "labels", as: \.asText)
+        volumes = Set(try fields.texts(FieldKey.volumes, "volumes"))
+        for item in try fields.array(FieldKey.assignments, "claims") {
             let row = try CBORFields(array: item, of: "claims")
-            let standing = Assignment.Standing(rawValue: try row.unsigned(3)) ?? .starting
+            let standing = Assignment.AssignmentPhase(rawValue: try row.unsigned(3)) ?? .starting
             var claim = try Assignment(epoch: row.unsigned(1), version: row.unsigned(2), standing: standing)
             claim.isOnTrial = row.isTrue(4)
             claim.statedSigns = row[5]?.asUnsigned.map(InstanceFlags.init(rawValue:))
             assignments[try Slot(row.item(0))] = claim
         }
-        for item in try fields.array(Key.reservations, "asks") {
+        for item in try fields.array(FieldKey.reservations, "asks") {
             let row = try CBORFields(array: item, of: "asks")
             reservations[try Slot(row.item(0))] = try Reservation(host: row.text(1), epoch: row.unsigned(2))
         }
-        for item in try fields.array(Key.refusals, "refusals") {
+        for item in try fields.array(FieldKey.refusals, "refusals") {
             let row = try CBORFields(array: item, of: "refusals")
             let reason = try row.text(3)
             let kind = row[4]?.asUnsigned.map { Refusal.Kind(rawValue: $0) ?? .obstacle }
             refusals[try row.workloadName(0)] = Refusal(
                 version: try row.unsigned(2), reason: reason, kind: kind ?? Refusal.Kind(earlier: reason))
         }
-        for item in try fields.optionalArray(Key.counts, "counts") {
+        for item in try fields.optionalArray(FieldKey.counts, "counts") {
             let row = try CBORFields(array: item, of: "counts")
             counts[try row.workloadName(0)] = try DesiredInstanceCount(
                 number: row.unsigned(2), reason: row.text(3))
         }
-        setbacks = fields.parsableElements(Key.setbacks, as: DeploymentSetback.init)
+        setbacks = fields.parsableElements(FieldKey.setbacks, as: OrderProblemReport.init)
         details = try Details(fields)
     }
 }

@@ -28,7 +28,7 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]
 
     /// Creates the default flags for a status. Hosts omit default flags from their reports, and hosts of earlier releases report none.
-    init(usualFor standing: HostStatus.Assignment.Standing) {
+    init(usualFor standing: HostStatus.Assignment.AssignmentPhase) {
         switch standing {
         case .ready, .leaving: self = .ready
         case .completed: self = .completed

@@ -42,7 +42,7 @@ package struct InstanceScaler: Sendable {
 
     /// Updates the instance count, if a decision is due. `usages` has an element for each desired instance, which is nil if it
     /// has no measurement.
-    package mutating func decide(
+    package mutating func updateInstanceCount(
         _ usages: [Usage?], _ range: AutoscalingRange, _ reserve: PlacementSettings.ResourceRequest,
         at now: MonotonicTime
     ) {
@@ -69,7 +69,7 @@ package struct InstanceScaler: Sendable {
         found.append((now, wanted))
         let longest = max(range.upAfter ?? .seconds(0), range.downAfter ?? .seconds(0))
         found.removeAll { now - $0.time > longest && $0.time != now }
-        func recent(_ duration: MonotonicTime.Duration) -> [UInt64] {
+        func recentCounts(_ duration: MonotonicTime.Duration) -> [UInt64] {
             found.filter { now - $0.time <= duration }.map(\.count)
         }
         let before = range.clamped(count)
@@ -77,9 +77,9 @@ package struct InstanceScaler: Sendable {
         if wanted > before, let duration = range.upAfter {
             // Limit one step to doubling the count or adding four, whichever is more. Overloaded instances don't show how high
             // the demand is.
-            count = min(max(before, recent(duration).min() ?? before), max(before * 2, before + 4))
+            count = min(max(before, recentCounts(duration).min() ?? before), max(before * 2, before + 4))
         } else if wanted < before, let duration = range.downAfter {
-            count = min(before, recent(duration).max() ?? before)
+            count = min(before, recentCounts(duration).max() ?? before)
         }
         if count != wanted { reason += "; \(wanted) would be enough" }
     }
@@ -103,21 +103,23 @@ private struct ResourceDemand {
         let used = known.reduce(0, +)
         let count = UInt64(usages.count)
         let unknown = UInt64(usages.count - known.count)
-        func ratio(_ used: UInt64, _ count: UInt64) -> Double { Double(used) / Double(aimed * count) }
-        let first = ratio(used, UInt64(known.count))
+        func usageToTargetRatio(_ used: UInt64, _ count: UInt64) -> Double {
+            Double(used) / Double(aimed * count)
+        }
+        let first = usageToTargetRatio(used, UInt64(known.count))
         // When scaling down, assume that each unmeasured instance uses its reservation or the target, whichever is larger.
         let rest = first < 1 ? max(aimed, reserve) * unknown : 0
-        let second = ratio(used + rest, count)
+        let second = usageToTargetRatio(used + rest, count)
         let isSure = (first > 1) == (second > 1) && abs(second - 1) > InstanceScaler.tolerance
         wanted = isSure ? (used + rest + aimed - 1) / aimed : count
         let average = used / UInt64(known.count)
         reason =
             reserve > 0
             ? "using \(average * 100 / reserve)% of reserved \(name), target \(aimed * 100 / reserve)%"
-            : "using \(ResourceDemand.text(average, name)) of \(name) each, target \(ResourceDemand.text(aimed, name))"
+            : "using \(ResourceDemand.formatAmount(average, resource: name)) of \(name) each, target \(ResourceDemand.formatAmount(aimed, resource: name))"
     }
 
-    private static func text(_ amount: UInt64, _ name: String) -> String {
+    private static func formatAmount(_ amount: UInt64, resource name: String) -> String {
         name == "memory" ? "\(amount >> 20) MiB" : "\(Double(amount) / 1_000) s/s"
     }
 }

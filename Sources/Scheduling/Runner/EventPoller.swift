@@ -10,7 +10,7 @@ final class EventPoller {
     enum Source {
         case listener
         case signals
-        /// A change of the files that `QuiescenceTracker` watches.
+        /// A change of the files that `RunnerIdleTracker` watches.
         case files
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
@@ -19,9 +19,9 @@ final class EventPoller {
         /// A launcher that no longer belongs to an instance, and is still delivering its program's last bytes.
         case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's result or output.
-        case check(ActiveChecks.Key)
+        case check(RunningHealthChecks.Key)
         /// The connection to a single program of a workload that is being stopped.
-        case ending(ProgramStop)
+        case ending(PendingProgramStop)
         /// A sidecar's answer to a new config.
         case reload(Slot)
         /// The exit of `mesh image pull`.
@@ -60,9 +60,9 @@ final class EventPoller {
     }
 
     /// Drops a token without removing its descriptor from the epoll instance. Closing the descriptor does that.
-    func forget(_ token: UInt64) { sources[token] = nil }
+    func removeToken(_ token: UInt64) { sources[token] = nil }
 
-    func replace(_ token: UInt64, with source: Source) { sources[token] = source }
+    func replaceSource(of token: UInt64, with source: Source) { sources[token] = source }
 
     /// Blocks until descriptors are ready, and returns the number of tokens written to `tokens`.
     func wait(for tokens: inout [UInt64], milliseconds: Int32) -> Int {

@@ -20,12 +20,12 @@ import SystemIO
 import Workloads
 
 package final class Runner {
-    let files: ManagedFiles
-    let launch: Launch
+    let files: ManagedInstanceFiles
+    let launch: LauncherSpawner
     let log: (String) -> Void
     private let signals: Int32
     var supervisor = InstanceSupervisor()
-    var timetable = Timetable()
+    var timetable = JobTimetable()
     private var clock = ClockStepDetector()
     /// The placer (scheduler) for this host's local deployment orders.
     let own: PlacementContext
@@ -34,25 +34,25 @@ package final class Runner {
 
     // The components below own their state, and hold no reference to the runner.
     let poller: EventPoller
-    let instances: InstanceLocator
-    let dismissal: DismissalWatch
-    let relay: StoreConnection
+    let instances: LauncherFileLocator
+    let dismissal: HostExclusionDetector
+    let relay: StoreRelayConnection
     let monitor: HostMonitor
-    let quiescence: QuiescenceTracker
-    private let recovery: RuntimeRecovery
+    let quiescence: RunnerIdleTracker
+    private let recovery: RuntimeDirectoryRecovery
     let shutdown: ShutdownSequence
     var gateway: GatewayReconciler
     let leases: LeaseEnforcer
-    let admission: VolumeAdmission
-    var startupHold = StartupHold()
+    let admission: VolumeCheckScheduler
+    var startupHold = PostBootStartDelay()
     let carriedVolumes: EmbeddedVolumeFiles
-    let strandedChanges: StrandedChanges
+    let strandedChanges: LeftoverContainerChanges
     let prefetcher: ImagePrefetcher
-    let launchWatcher: LaunchWatcher
-    let checks: ActiveChecks
-    let reloads: ConfigReloads
-    let programStops: ProgramStops
-    let clients: RunnerClients
+    let launchWatcher: LauncherWatcher
+    let checks: RunningHealthChecks
+    let reloads: SidecarConfigReloader
+    let programStops: UnhealthyProgramStopper
+    let clients: RunnerClientRegistry
     private let sampler = UsageSampler()
     var volumeUses: VolumeUsageTimes
     var hostAgent = HostAgentProcess()
@@ -70,7 +70,8 @@ package final class Runner {
     ///   - listener: the control socket.
     ///   - signals: a signalfd for the signals that the runner handles.
     init(
-        files: ManagedFiles, launch: Launch, listener: Int32, signals: Int32, log: @escaping (String) -> Void
+        files: ManagedInstanceFiles, launch: LauncherSpawner, listener: Int32, signals: Int32,
+        log: @escaping (String) -> Void
     ) {
         self.files = files
         self.launch = launch
@@ -80,24 +81,24 @@ package final class Runner {
         poller = EventPoller(log: log)
         own = PlacementContext(own: paths, log: log)
         volumeUses = VolumeUsageTimes(paths: paths)
-        instances = InstanceLocator(paths: paths)
-        dismissal = DismissalWatch(paths: paths, log: log)
-        relay = StoreConnection(paths: paths, poller: poller, log: log)
+        instances = LauncherFileLocator(paths: paths)
+        dismissal = HostExclusionDetector(paths: paths, log: log)
+        relay = StoreRelayConnection(paths: paths, poller: poller, log: log)
         monitor = HostMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
-        quiescence = QuiescenceTracker(paths: paths, poller: poller, log: log)
-        recovery = RuntimeRecovery(launch: launch, log: log)
+        quiescence = RunnerIdleTracker(paths: paths, poller: poller, log: log)
+        recovery = RuntimeDirectoryRecovery(launch: launch, log: log)
         shutdown = ShutdownSequence(launch: launch, log: log)
         gateway = GatewayReconciler(instances: instances)
         leases = LeaseEnforcer(paths: paths, log: log)
-        admission = VolumeAdmission(launch: launch, poller: poller)
+        admission = VolumeCheckScheduler(launch: launch, poller: poller)
         carriedVolumes = EmbeddedVolumeFiles(paths: paths, log: log)
-        strandedChanges = StrandedChanges(launch: launch)
+        strandedChanges = LeftoverContainerChanges(launch: launch)
         prefetcher = ImagePrefetcher(launch: launch, poller: poller)
-        launchWatcher = LaunchWatcher(files: files, poller: poller)
-        checks = ActiveChecks(poller: poller)
-        reloads = ConfigReloads(poller: poller, instances: instances, log: log)
-        programStops = ProgramStops(poller: poller, instances: instances, log: log)
-        clients = RunnerClients(listener: listener, poller: poller)
+        launchWatcher = LauncherWatcher(files: files, poller: poller)
+        checks = RunningHealthChecks(poller: poller)
+        reloads = SidecarConfigReloader(poller: poller, instances: instances, log: log)
+        programStops = UnhealthyProgramStopper(poller: poller, instances: instances, log: log)
+        clients = RunnerClientRegistry(listener: listener, poller: poller)
         poller.watch(signals, as: .signals)
     }
 
@@ -107,78 +108,78 @@ package final class Runner {
     /// shutdown. Except in a shutdown, programs keep running.
     package func run() {
         adoptRunningInstances()
-        carriedVolumes.load(supervisor)
+        carriedVolumes.findGeneratedVolumes(supervisor)
         var tokens = [UInt64](repeating: 0, count: 64)
         var due: MonotonicTime?
         while true {
-            if !sendHeartbeatIfIdle(before: due, at: MonotonicTime.current()) {
-                guard reconcile() else { return }
+            if !handleHeartbeatOnlyWakeup(before: due, at: MonotonicTime.current()) {
+                guard runReconcilePass() else { return }
                 due = nextDeadline(at: MonotonicTime.current())
             }
-            let count = poller.wait(for: &tokens, milliseconds: timeout(until: due))
+            let count = poller.wait(for: &tokens, milliseconds: preparePollTimeout(until: due))
             for token in tokens.prefix(count) { handleEvent(token) }
         }
     }
 
     /// If no reconcile pass is needed, sends the heartbeat if it is due and returns true. Otherwise does nothing and returns false.
-    private func sendHeartbeatIfIdle(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
+    private func handleHeartbeatOnlyWakeup(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
         guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
         monitor.alerts.detectSuspension(at: now)
         placing.sendHeartbeat(at: now)
-        relay.flush(placing, at: now)
+        relay.sendPendingWrites(placing, at: now)
         return true
     }
 
     /// Runs one reconcile pass.
     ///
     /// - Returns: false if the runner should exit.
-    private func reconcile() -> Bool {
+    private func runReconcilePass() -> Bool {
         let start = MonotonicTime.current()
-        if recovery.takeExpiredTimeout(at: start) { restartUnreachableLaunches(at: start) }
-        guard recovery.recover(clients, leases, at: start) else { return false }
+        if recovery.takeLauncherRestartIfDue(at: start) { restartUnreachableLaunchers(at: start) }
+        guard recovery.recreateLockAndSocketIfDue(clients, leases, at: start) else { return false }
         if quiescence.hasEvent, !quiescence.isQuiescent {
             trimMemoryAt = MonotonicTime.current() + .seconds(5)
         }
         if shutdown.allowsScheduling {
-            clock.retryAfterClockStep(at: Now.current(), for: &supervisor)
-            startScheduled()
-            sampler.sample(supervisor, own, placing, at: MonotonicTime.current())
+            clock.retryLaunchesIfClockStepped(at: Now.current(), for: &supervisor)
+            startDueScheduledRuns()
+            sampler.sampleUsageIfDue(supervisor, own, placing, at: MonotonicTime.current())
         }
-        converge()
+        reconcileInstances()
         advanceShutdown(at: MonotonicTime.current())
-        programStops.killOverdue(at: MonotonicTime.current())
-        launchWatcher.enforceTimeouts(
+        programStops.killOverduePrograms(at: MonotonicTime.current())
+        launchWatcher.enforceDrainTimeouts(
             supervisor, isShuttingDown: shutdown.isActive, at: MonotonicTime.current())
-        updateMonitor(at: MonotonicTime.current())
+        updateHistoryAndAlerts(at: MonotonicTime.current())
         if dismissal.current == nil {
-            hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
+            hostAgent.restartAgentIfNeeded(own, placing, launch, at: MonotonicTime.current())
         }
         clients.notifyWatchers(of: watchedState)
-        quiescence.update(
+        quiescence.updateAfterReconcile(
             supervisor, own, placing, isBusy: shutdown.isActive || relay.isBacklogged,
             at: MonotonicTime.current())
         let isWaiting: Bool =
             !launchWatcher.draining.isEmpty || supervisor.kept.values.contains(where: \.phase.isEnding)
         if shouldExit || shutdown.isDone && !isWaiting { return false }
-        return !isIdle(at: MonotonicTime.current())
+        return !hasIdleTimeoutExpired(at: MonotonicTime.current())
     }
 
     private func advanceShutdown(at now: MonotonicTime) {
         switch shutdown.advance(supervisor, placing, at: now) {
-        case .stopAllButStore?: execute(supervisor.stopAll(sparing: .domainStore, at: now))
-        case .stopAll?: execute(supervisor.stopAll(at: now))
+        case .stopAllButStore?: performSupervisorActions(supervisor.stopAll(sparing: .domainStore, at: now))
+        case .stopAll?: performSupervisorActions(supervisor.stopAll(at: now))
         case nil: return
         }
     }
 
-    private func updateMonitor(at now: MonotonicTime) {
-        monitor.update(
+    private func updateHistoryAndAlerts(at now: MonotonicTime) {
+        monitor.updateHistoryAndAlerts(
             supervisor, own, placing, isQuiescent: quiescence.isQuiescent,
             isDismissed: dismissal.current != nil, at: now)
-        if let placing, placing.isSynced(at: now) { relay.flush(placing, at: now) }
+        if let placing, placing.isSynced(at: now) { relay.sendPendingWrites(placing, at: now) }
     }
 
-    private func isIdle(at now: MonotonicTime) -> Bool {
+    private func hasIdleTimeoutExpired(at now: MonotonicTime) -> Bool {
         guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients.isEmpty,
             !monitor.alerts.hasReceivers, !admission.isExamining, launchWatcher.draining.isEmpty
         else {
@@ -205,7 +206,7 @@ package final class Runner {
     }
 
     /// Returns the poll timeout in milliseconds, and trims memory before a long wait.
-    private func timeout(until due: MonotonicTime?) -> Int32 {
+    private func preparePollTimeout(until due: MonotonicTime?) -> Int32 {
         let now = MonotonicTime.current()
         let isOver: Bool = trimMemoryAt.map { $0 <= now } ?? false
         if isOver { trimMemoryAt = nil }
@@ -225,7 +226,7 @@ package final class Runner {
         if case .files? = poller.sources[token] { return quiescence.handleFileChange() }
         if token != relay.token { quiescence.recordEvent() }
         switch poller.sources[token] {
-        case .listener?: clients.accept()
+        case .listener?: clients.acceptConnection()
         case .signals?:
             var signal = mesh_signal()
             var isExitRequested: Bool = false
@@ -235,49 +236,53 @@ package final class Runner {
             guard isExitRequested else { return }
             // If only the runner is stopped, it exits and leaves the workloads to the next runner. If the host is shutting down,
             // there is no next runner, so stop them.
-            if !shutdown.isActive, HostShutdown.isInProgress {
+            if !shutdown.isActive, SystemShutdownDetector.isInProgress {
                 shutdown.begin(supervisor, placing, at: MonotonicTime.current())
             } else {
                 shouldExit = true
             }
-        case .client(let client)?: serve(client, token)
+        case .client(let client)?: serveClient(client, token)
         case .launch(let name, let process, let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
-            launchWatcher.closeExitNotice(of: process)
-            handleExit(name, process)
-            if launchWatcher.removeDraining(process) { ChildProcess.wait(for: process, statusIfNoChild: -1) }
-            carriedVolumes.removeUnused(supervisor, own, placing)
-        case .exitNotice(let process)?:
-            if let slot = launchWatcher.readExitNotice(of: process, supervisor, staysUp: remainsAvailable) {
-                handleExit(slot, process)
+            launchWatcher.closeExitNoticeFIFO(of: process)
+            handleLauncherExit(name, process)
+            if launchWatcher.removeDrainingLauncher(process) {
+                ChildProcess.wait(for: process, statusIfNoChild: -1)
             }
-            carriedVolumes.removeUnused(supervisor, own, placing)
+            carriedVolumes.removeUnusedGeneratedVolumes(supervisor, own, placing)
+        case .exitNotice(let process)?:
+            if let slot = launchWatcher.readExitNotice(
+                of: process, supervisor, staysUp: shouldRemainAvailable)
+            {
+                handleLauncherExit(slot, process)
+            }
+            carriedVolumes.removeUnusedGeneratedVolumes(supervisor, own, placing)
         case .drainingLaunch(let process, let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
-            launchWatcher.removeDraining(process)
+            launchWatcher.removeDrainingLauncher(process)
             ChildProcess.wait(for: process, statusIfNoChild: -1)
         case .check(let name)?: handleCheckEvent(name)
-        case .ending(let ending)?: programStops.handleEvent(ending, token)
+        case .ending(let ending)?: programStops.finishStopIfExited(ending, token)
         case .reload(let slot)?:
-            if reloads.handleResponse(for: slot, supervisor) {
-                execute(supervisor.restart(slot, at: MonotonicTime.current()))
+            if reloads.readResponseNeedsRestart(for: slot, supervisor) {
+                performSupervisorActions(supervisor.restart(slot, at: MonotonicTime.current()))
             }
         case .fetch(let name, let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
-            prefetcher.handleExit(name)
+            prefetcher.handlePullExit(for: name)
         case .examination(let name, let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
-            admission.handleExit(name, placing)
+            admission.handleVolumeCheckExit(name, placing)
         case .update(let placing, let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
-            placing.updates.handleExit(placing)
+            placing.updates.handleUpdateExit(placing)
         case .delivery(let pidfd)?:
-            poller.forget(token)
+            poller.removeToken(token)
             close(pidfd)
         case .files?, nil: return
         }

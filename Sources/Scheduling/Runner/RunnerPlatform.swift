@@ -7,8 +7,8 @@ import SystemIO
 import Workloads
 
 /// A process that the runner starts.
-package enum RunnerChild {
-    /// The launcher of an instance. It writes its `LaunchRecord` to `record` before the runner's lock is released.
+package enum RunnerChildProcess {
+    /// The launcher of an instance. It writes its `LauncherProcessRecord` to `record` before the runner's lock is released.
     case launch(WorkloadSpec, variables: [String], record: String)
     /// A subcommand of `mesh`.
     case command([String], variables: [String], parentDeathSignal: Int32?)
@@ -18,14 +18,14 @@ package protocol RunnerPlatform {
     /// Starts a child process. Returns nil and sets errno on failure.
     ///
     /// - Parameter execute: runs in the forked process, and executes the child's program.
-    func start(_ child: RunnerChild, execute: () -> Never) -> pid_t?
+    func startChildProcess(_ child: RunnerChildProcess, execute: () -> Never) -> pid_t?
 
     /// Returns unused memory to the system.
     func releaseMemory()
 }
 
 struct LinuxPlatform: RunnerPlatform {
-    func start(_ child: RunnerChild, execute: () -> Never) -> pid_t? {
+    func startChildProcess(_ child: RunnerChildProcess, execute: () -> Never) -> pid_t? {
         let signal: Int32? = if case .command(_, _, let signal) = child { signal } else { nil }
         return ChildProcess.fork(parentDeathSignal: signal) { execute() }
     }

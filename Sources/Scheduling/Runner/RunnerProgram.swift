@@ -12,8 +12,8 @@ package enum RunnerProgram {
 
     package static func run(_ arguments: [String]) -> Never {
         switch Array(arguments.dropFirst()) {
-        case []: exit(serve(ready: nil))
-        case ["--detach"]: detach()
+        case []: exit(runRunner(readyPipe: nil))
+        case ["--detach"]: startInBackgroundAndExit()
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
             exit(DaemonReaper.run(Array(words.dropFirst(2))))
         case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
@@ -32,23 +32,23 @@ package enum RunnerProgram {
     ///
     /// - Parameter ready: a pipe that receives one byte once a runner accepts requests. From then on, this runner logs to its
     ///   file instead of the waiting parent's stderr.
-    private static func serve(ready: Int32?) -> Int32 {
+    private static func runRunner(readyPipe ready: Int32?) -> Int32 {
         // Leave the security profile inherited from `mesh`, because the runner would otherwise pass it on to its preparation steps.
         LinuxSecurityModule.leaveUnconfinedProfile()
         // Never use /run/user, because it is removed when the user's last session ends.
-        let paths = MeshPaths.fromEnvironment(isUsable: { _ in false })
+        let paths = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { _ in false })
         do throws(RunnerFailure) {
             try makePrivateDirectory(paths.state)
             try makePrivateDirectory(paths.runtime)
             // Resolve the login session's paths first. Once the runner's directory exists, every process of this user resolves to
             // the runner's runtime directory instead.
-            let session = MeshPaths.fromEnvironment(isUsable: { Directory.isPrivate($0) })
+            let session = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { Directory.isPrivate($0) })
             try makePrivateDirectory(paths.runnerDirectory)
             guard let lock = try acquireLock(paths) else {
                 if let ready { _ = write(ready, [1], 1) }
                 return 0
             }
-            try SessionRuntimeMigration.run(from: session, to: paths)
+            try RuntimeDirectoryMigration.migrate(from: session, to: paths)
             let runner: Runner = try makeRunner(paths, holding: lock, on: LinuxPlatform(), log: writeLogLine)
             {
                 () throws(RunnerFailure) in
@@ -73,9 +73,9 @@ package enum RunnerProgram {
         _ paths: MeshPaths, holding lock: Int32, on platform: any RunnerPlatform,
         log: @escaping (String) -> Void, whenListening: () throws(RunnerFailure) -> Void = {}
     ) throws(RunnerFailure) -> Runner {
-        let files = ManagedFiles(paths: paths)
-        let launch = Launch(
-            files: files, program: try launcherPath(), environment: LaunchEnvironment.inheritedVariables(),
+        let files = ManagedInstanceFiles(paths: paths)
+        let launch = LauncherSpawner(
+            files: files, program: try launcherPath(), environment: LauncherEnvironment.inheritedVariables(),
             lock: lock,
             platform: platform)
         let listener: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
@@ -102,7 +102,7 @@ package enum RunnerProgram {
             fix: "stop that process; find it with fuser \(paths.runnerLock)")
     }
 
-    static func ownPath() throws(RunnerFailure) -> String {
+    static func ownExecutablePath() throws(RunnerFailure) -> String {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink("/proc/self/exe", &buffer, buffer.count)
         guard count > 0 else { throw RunnerFailure("cannot find the path of mesh-runner", code: errno) }
@@ -110,7 +110,7 @@ package enum RunnerProgram {
     }
 
     private static func launcherPath() throws(RunnerFailure) -> String {
-        let own = try ownPath()
+        let own = try ownExecutablePath()
         let path = own[..<(own.lastIndex(of: "/") ?? own.startIndex)] + "/mesh-launch"
         guard access(String(path), X_OK) == 0 else {
             throw RunnerFailure("\(path) does not exist", fix: "install all of mesh's programs together")
@@ -129,7 +129,7 @@ package enum RunnerProgram {
     // MARK: Running in the background
 
     /// Starts the runner in the background. This process exits once a runner accepts requests, or with the error that prevented it.
-    private static func detach() -> Never {
+    private static func startInBackgroundAndExit() -> Never {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { exit(failure) }
         ChildProcess.forkDetached(inNewSession: true) {
@@ -140,7 +140,7 @@ package enum RunnerProgram {
             _ = chdir("/")
             var standing = RunnerProgram.standing
             mesh_take_standing(&standing)
-            exit(serve(ready: ends[1]))
+            exit(runRunner(readyPipe: ends[1]))
         }
         close(ends[1])
         var byte: UInt8 = 0
@@ -208,7 +208,8 @@ package enum RunnerProgram {
 
 extension MeshPaths {
     /// This user's paths, from the environment.
-    fileprivate static func fromEnvironment(isUsable: (String) -> Bool) -> MeshPaths {
+    fileprivate static func fromEnvironment(isRuntimeDirectoryUsable isUsable: (String) -> Bool) -> MeshPaths
+    {
         func variable(_ name: String) -> String? {
             getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
         }

@@ -216,7 +216,7 @@ package enum AgentProcesses {
         case HostAgent.subcommand: HostAgent.run()
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
-        case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
+        case VolumeCheckRequest.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
         case MeshPaths.ownFilesSubcommand: ContainerLayerData.markForReboot(Set(words.dropFirst()))
         case VolumeRecord.lastCopiesSubcommand: ShutdownCopySender.run()
         case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))

@@ -121,7 +121,7 @@ package struct BackupRules {
     }
 
     /// Returns the tags for a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH:NUMBER`.
-    package func tags(of volumes: [String], _ lineages: [String: Lineage]) -> [String] {
+    package func tags(of volumes: [String], _ lineages: [String: VolumeLineage]) -> [String] {
         volumes
             + volumes.compactMap { volume in
                 guard let lineage = lineages[volume] else { return nil }
@@ -140,7 +140,7 @@ package struct BackupRules {
 
     /// Returns the backups of these volumes that are older than the newest `count`. Backups with another lineage ID, a later
     /// epoch, or additional volumes are retained.
-    package func expiredBackups(of volumes: [String], _ lineages: [String: Lineage], keeping count: Int)
+    package func expiredBackups(of volumes: [String], _ lineages: [String: VolumeLineage], keeping count: Int)
         -> [Backup]
     {
         var own: [Backup] = backups.filter { Set($0.volumes) == Set(volumes) }

@@ -40,14 +40,14 @@ package enum CopyRules {
 
     /// Returns the lineages of a copy after it has received a snapshot: the later of the two for each volume, because log
     /// shipping continues during a transfer.
-    package static func lineages(after offer: [String: Lineage], over held: [String: Lineage])
-        -> [String: Lineage]
+    package static func lineages(after offer: [String: VolumeLineage], over held: [String: VolumeLineage])
+        -> [String: VolumeLineage]
     {
         Dictionary(
             uniqueKeysWithValues: offer.map { volume, offered in
                 // Compare the points directly, because after a long transfer the offer's point is no longer in the lineage's history.
                 guard let own = held[volume], own.id == offered.id,
-                    offered.point.isLower(than: own.point)
+                    offered.point.isOlder(than: own.point)
                 else { return (volume, offered) }
                 return (volume, own)
             })
@@ -56,7 +56,9 @@ package enum CopyRules {
     /// Returns whether local data may be deleted, because another host has a descendant of each volume.
     ///
     /// - Parameter others: the lineages as that host reported them over a link. A host status never justifies a deletion.
-    package static func mayDelete(_ own: [String: Lineage], beside others: [String: Lineage]) -> Bool {
+    package static func mayDelete(_ own: [String: VolumeLineage], beside others: [String: VolumeLineage])
+        -> Bool
+    {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
 
@@ -95,13 +97,13 @@ package enum CopyRules {
     ///   - copies: all copies on this host.
     ///   - atHome: fetches the lineages of all volumes on the home host.
     package static func mayDelete(
-        _ copy: VolumeRecord, after offered: [String: Lineage], among copies: [VolumeRecord],
-        atHome: () throws -> [String: Lineage]
+        _ copy: VolumeRecord, after offered: [String: VolumeLineage], among copies: [VolumeRecord],
+        atHome: () throws -> [String: VolumeLineage]
     ) rethrows -> Bool {
         guard mayDelete(copy.lineages.filter { offered[$0.key] != nil }, beside: offered) else {
             return false
         }
-        let left: [String: Lineage] = copy.lineages.filter { volume, own in
+        let left: [String: VolumeLineage] = copy.lineages.filter { volume, own in
             offered[volume] == nil
                 && !copies.contains {
                     $0.volumes != copy.volumes && $0.lineages[volume]?.descends(from: own) == true

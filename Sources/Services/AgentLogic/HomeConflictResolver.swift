@@ -55,7 +55,8 @@ package struct HomeConflictResolver {
     func commonHome(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
-            let verdict: LeaseView.Verdict? = view.list.lease(of: member.spec.workload, view.hosts)?.verdict
+            let verdict: LeaseAssessment.LeaseHealth? = view.list.lease(of: member.spec.workload, view.hosts)?
+                .verdict
             return if case .stale(let home)? = verdict { home } else { member.spec.placement.home }
         }
         return Set(homes).count > 1 ? winner(of: whole) : nil
@@ -159,7 +160,7 @@ package struct HomeConflictResolver {
 }
 
 extension HostStatus {
-    private func lineageRecord(of volume: String) -> LineageRecord? {
+    private func lineageRecord(of volume: String) -> VolumeLineageRecord? {
         volumes.contains(volume) ? details.lineages?[volume] : nil
     }
 
@@ -170,7 +171,7 @@ extension HostStatus {
         else {
             return nil
         }
-        return details.record(of: volume)?.epoch ?? point.epoch
+        return details.volumeRecord(of: volume)?.epoch ?? point.epoch
     }
 
     /// Returns the lowest epoch in which a program would write to this host's directory of the volume.

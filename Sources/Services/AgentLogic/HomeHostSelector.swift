@@ -90,7 +90,7 @@ package struct HomeHostSelector {
         }
         guard case let voters = all.quorumHosts(on: [spec.workload]), !voters.isMajorityAlive,
             let holder = all.first(where: {
-                !$0.isAlive && !$0.hostStatus.details.copies(of: spec.volumes).isEmpty
+                !$0.isAlive && !$0.hostStatus.details.volumeCopies(containing: spec.volumes).isEmpty
             })
         else { return }
         throw .minority(

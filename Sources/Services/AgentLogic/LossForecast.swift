@@ -115,7 +115,7 @@ package struct LossForecast {
             guard hosts.count < slots.count else {
                 return Line(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
             }
-            let answers: [HostPlacementReport] = placer.hostResponses(to: name).filter {
+            let answers: [HostPlacementReport] = placer.placementReports(for: name).filter {
                 $0.verdict != .silent
             }
             let staying: Int = after.hosts.filter(\.isAlive).reduce(0) { count, host in
@@ -170,7 +170,7 @@ package struct LossForecast {
     private func blockedOutcome(of group: VolumeGroup, on host: String) -> Outcome? {
         guard let status = after.status(of: host) else { return nil }
         if let reason = group.startFailureReason(on: status) { return .blocked(on: host, reason: reason) }
-        if !group.volumes.isEmpty, status.details.pressure == HostPressure(.disk, isAcute: true) {
+        if !group.volumes.isEmpty, status.details.pressure == HostResourcePressure(.disk, isAcute: true) {
             return .blocked(on: host, reason: "its disk is full or nearly full")
         }
         let names: [WorkloadName] = group.members.map(\.spec.workload)
@@ -182,7 +182,7 @@ package struct LossForecast {
         guard let settings = group.backups.first,
             settings.host != host, let details = before.status(of: host)?.details,
             let time = (group.volumes.prefix(1) + group.dataVolumes).map({
-                group.restorableTime(of: details.record(of: $0))
+                group.restorableTime(of: details.volumeRecord(of: $0))
             }).min(),
             time > 0
         else { return .losesData }
@@ -197,7 +197,7 @@ package struct LossForecast {
         -> [String]
     {
         guard case .waitsForBackup = outcome, group.hasSeveralParts,
-            before.status(of: host)?.details.record(of: group.dataVolumes[0])?.backups.jointKey.isEmpty
+            before.status(of: host)?.details.volumeRecord(of: group.dataVolumes[0])?.backups.jointKey.isEmpty
                 == true
         else { return [] }
         return group.workloads.filter { !group.part(with: member.spec.volumes[0]).workloads.contains($0) }

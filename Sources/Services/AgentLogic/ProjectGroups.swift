@@ -138,22 +138,24 @@ extension VolumeView {
     /// into its parts only if copies exist but none holds all of its data.
     package func failoverUnits(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
-        let atHome: [String: LineageRecord] = status(of: group.home)?.details.lineages ?? [:]
+        let atHome: [String: VolumeLineageRecord] = status(of: group.home)?.details.lineages ?? [:]
         guard !isAlive(group.home) || group.volumes.contains(where: { atHome[$0]?.hold != nil }) else {
             return [group]
         }
         let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
         // Also count blocked volumes that have a copy, because the home host's records are lost with its disk.
         let needed: [String] = group.volumes.filter { volume in
-            statuses.contains { $0.details.record(of: volume) != nil }
+            statuses.contains { $0.details.volumeRecord(of: volume) != nil }
                 || atHome[volume]?.hold != nil
-                    && statuses.contains { !$0.details.copies(of: [volume]).isEmpty }
+                    && statuses.contains { !$0.details.volumeCopies(containing: [volume]).isEmpty }
         }
         func has(_ volumes: [String], _ status: HostStatus) -> Bool {
-            status.details.copies(of: volumes).contains { volumes.allSatisfy($0.volumes.contains) }
+            status.details.volumeCopies(containing: volumes).contains {
+                volumes.allSatisfy($0.volumes.contains)
+            }
                 || volumes.allSatisfy { volume in
                     status.details.lineages?[volume]?.chosenOver != nil
-                        || status.details.record(of: volume).map { $0.epoch > group.epoch } == true
+                        || status.details.volumeRecord(of: volume).map { $0.epoch > group.epoch } == true
                 }
         }
         let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
@@ -162,7 +164,7 @@ extension VolumeView {
         let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
             .map(\.hostStatus)
         let hasPartialCopy: Bool = holders.contains {
-            !$0.details.copies(of: needed).isEmpty && !has(needed, $0)
+            !$0.details.volumeCopies(containing: needed).isEmpty && !has(needed, $0)
         }
         return hasPartialCopy ? group.parts : [group]
     }

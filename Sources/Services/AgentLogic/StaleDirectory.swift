@@ -9,12 +9,12 @@ import Workloads
 /// The evidence that a directory was once used as a volume.
 package struct DirectoryMark: Hashable, Sendable {
     package let directory: String
-    package let marker: VolumeMarker?
+    package let marker: VolumeIdentityMarker?
     /// The volume that has moved out of this directory, according to this host's records. The marker alone isn't enough, because
     /// a restore changes the volume's ID.
     package let formerVolume: String?
 
-    package init(directory: String, marker: VolumeMarker?, formerVolume: String?) {
+    package init(directory: String, marker: VolumeIdentityMarker?, formerVolume: String?) {
         self.directory = directory
         self.marker = marker
         self.formerVolume = formerVolume

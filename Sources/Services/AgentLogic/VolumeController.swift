@@ -76,7 +76,7 @@ package struct VolumeController {
     /// The state of this host's disk and processes, which is more recent than its published status.
     package struct LocalState {
         package var records: [VolumeRecord] = []
-        package var lineages: [String: LineageRecord] = [:]
+        package var lineages: [String: VolumeLineageRecord] = [:]
         /// The volumes whose directories exist.
         package var present: Set<String> = []
         /// The volumes that running programs are writing to.
@@ -222,7 +222,9 @@ package struct VolumeController {
             guard rest.volumes.contains(volume) || isTakenAlong(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
             else { return false }
-            guard let own = lineages[volume]?.lineage else { return here.details.record(of: volume) == nil }
+            guard let own = lineages[volume]?.lineage else {
+                return here.details.volumeRecord(of: volume) == nil
+            }
             return own.id == id || lineages[volume]?.hold?.reason == .missing
         }
     }
@@ -275,7 +277,9 @@ package struct VolumeController {
             jobs += group.logHolders(among: view.hosts).map { .sendLog(to: $0, server: server) }
         }
         // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
-        let isCopied: Bool = view.hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
+        let isCopied: Bool = view.hosts.contains {
+            !$0.hostStatus.details.volumeCopies(containing: here).isEmpty
+        }
         guard isCopied || !group.assignments(on: own).contains(where: { $0.standing == .starting }) else {
             return jobs
         }
@@ -292,14 +296,14 @@ package struct VolumeController {
         let volumes: [String] = formerVolumes(of: group, local)
         guard !volumes.isEmpty, local.written.isDisjoint(with: volumes), view.isAlive(group.home),
             let home = view.status(of: group.home),
-            volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
+            volumes.allSatisfy({ (home.details.volumeRecord(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
         // Retain the volumes until the lease's voters accept the order. Until then, the order may be rewritten to make this host
         // the home again.
         guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
         // After a move, retain the volumes as the second copy until a newer copy exists.
         let isCopied: Bool = view.hosts.contains {
-            $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
+            $0.hostStatus.details.volumeCopies(containing: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
     }

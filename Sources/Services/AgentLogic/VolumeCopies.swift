@@ -57,7 +57,7 @@ package struct VolumeCopies {
                 users.contains(slot.workload) && claim.standing != .completed
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
-            let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            let records: [VolumeLineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
             // Include the lineage's epoch, because a service's first start sets it immediately. The volume record gets the epoch
             // some seconds later, and only if the order is still current.
             let started: UInt64 =
@@ -65,7 +65,8 @@ package struct VolumeCopies {
                 .max() ?? 0
             // Include the epoch that a restore replaced, because a previous home host's volume record has no epoch after a restore.
             let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
-            let epoch: UInt64? = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max().map {
+            let epoch: UInt64? = here.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map
+            {
                 max($0, started, restored)
             }
             var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
@@ -73,7 +74,7 @@ package struct VolumeCopies {
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
             // Adoption removes the copy that it uses. A remaining copy of the same lineage is therefore newer, or the adoption
             // was interrupted between two volumes. In both cases, ignore the adopted volumes.
-            let isUnfinished: Bool = hostStatus.details.copies(of: volumes).contains { held in
+            let isUnfinished: Bool = hostStatus.details.volumeCopies(containing: volumes).contains { held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
             }
             return copy.isAdopted && isUnfinished ? nil : copy
@@ -81,23 +82,24 @@ package struct VolumeCopies {
         let hostStatuses: [(HostStatus, Copy.HostAvailability)] =
             hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
         let needed = volumes.filter { volume in
-            hostStatuses.contains { $0.0.details.record(of: volume) != nil }
+            hostStatuses.contains { $0.0.details.volumeRecord(of: volume) != nil }
         }
         let live: [Copy] = hostStatuses.compactMap { hostStatus, standing in
             guard var found = copy(hostStatus, standing) else { return nil }
             if found.isAdopted,
-                let note = volumes.compactMap({ hostStatus.details.record(of: $0)?.takeover }).first(where: {
-                    $0.source == home
-                })
+                let note = volumes.compactMap({ hostStatus.details.volumeRecord(of: $0)?.takeover }).first(
+                    where: {
+                        $0.source == home
+                    })
             {
                 found.copiedAt = Int((note.time - min(note.time, note.copyAge)) / 1_000)
                 found.lacking = needed.filter { !hostStatus.volumes.contains($0) }
             }
             return found
         }
-        let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.copies(of: volumes) }
+        let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.volumeCopies(containing: volumes) }
         let stored: [Copy] = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
-            hostStatus.details.copies(of: volumes).map { record in
+            hostStatus.details.volumeCopies(containing: volumes).map { record in
                 var found = Copy(
                     host: hostStatus.host, standing: standing, usedAt: Int(record.time / 1_000),
                     epoch: VolumeCopies.epoch(of: record, among: records), held: record)

@@ -6,12 +6,12 @@ import Placement
 package struct VolumeGate {
     /// The observed state of a volume's directory.
     package struct DirectoryState: Hashable, Sendable {
-        package var marker: VolumeMarker?
+        package var marker: VolumeIdentityMarker?
         package var isEmpty: Bool
-        /// The disks that are mounted inside the volume. See `LineageRecord.disks`.
+        /// The disks that are mounted inside the volume. See `VolumeLineageRecord.disks`.
         package var disks: [String] = []
 
-        package init(marker: VolumeMarker?, isEmpty: Bool) {
+        package init(marker: VolumeIdentityMarker?, isEmpty: Bool) {
             self.marker = marker
             self.isEmpty = isEmpty
         }
@@ -41,12 +41,12 @@ package struct VolumeGate {
     /// - Parameter nonce: a random number, for a new lineage ID or point.
     /// - Returns: the record to store, with a `hold` if the volume must not be used. If the record has a `markerToWrite`, write
     ///   that marker to the directory first.
-    package func examine(_ stored: LineageRecord?, nonce: UInt64) -> LineageRecord {
-        var record: LineageRecord = stored ?? LineageRecord()
+    package func examine(_ stored: VolumeLineageRecord?, nonce: UInt64) -> VolumeLineageRecord {
+        var record: VolumeLineageRecord = stored ?? VolumeLineageRecord()
         record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
         if record.hold == nil, !isInUse { record.hold = holdForNewerData(of: record) }
         guard record.hold == nil else {
-            var held: LineageRecord = stored ?? LineageRecord()
+            var held: VolumeLineageRecord = stored ?? VolumeLineageRecord()
             held.hold = record.hold
             return held
         }
@@ -60,7 +60,7 @@ package struct VolumeGate {
         }
         if let epoch, let point = record.lineage?.point {
             let wanted: UInt64 = max(epoch, record.chosenOver.map { $0 + 1 } ?? 0)
-            if point.epoch < wanted { record.lineage?.advance(toEpoch: wanted, nonce: nonce) }
+            if point.epoch < wanted { record.lineage?.advanceVersion(toEpoch: wanted, nonce: nonce) }
             if record.chosenOver != nil { record.wasChosen = true }
             record.chosenOver = nil
         }
@@ -69,13 +69,15 @@ package struct VolumeGate {
 
     /// Assigns a lineage to a volume that has none: a new volume, one from an earlier release, or one whose record was lost.
     /// Returns a start blocker if the volume's data seems to be missing.
-    private func assignLineage(_ record: inout LineageRecord, nonce: UInt64) -> LineageRecord.StartBlocker? {
+    private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64) -> VolumeLineageRecord
+        .StartBlocker?
+    {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
-            record.lineage = Lineage(id: marker.id, point: marker.point)
+            record.lineage = VolumeLineage(id: marker.id, point: marker.point)
             record.marked = marker.point
             return nil
         }
-        record.lineage = Lineage(id: nonce, point: VolumePoint(epoch: 0, number: 0, nonce: nonce))
+        record.lineage = VolumeLineage(id: nonce, point: VolumeVersion(epoch: 0, number: 0, nonce: nonce))
         guard let sighting else {
             return others.isEmpty && !wasHere && !isOtherMachine
                 ? nil : .init(.missing, host: others.first?.host ?? "")
@@ -85,19 +87,19 @@ package struct VolumeGate {
         return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
     }
 
-    private func verifyMarker(_ record: inout LineageRecord) -> LineageRecord.StartBlocker? {
+    private func verifyMarker(_ record: inout VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
         let holder: String = others.first(where: \.isCopy)?.host ?? ""
         guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
         if let marked = record.marked, let lineage = record.lineage {
             guard let marker = sighting.marker, marker.id == lineage.id else {
                 return .init(.foreign, host: holder)
             }
-            guard marker.point == marked || marked.isLower(than: marker.point) else {
+            guard marker.point == marked || marked.isOlder(than: marker.point) else {
                 return .init(.older, host: holder)
             }
             // Adopt a later point from the marker. The marker is written before the record, and the disk with the record may have
             // been rolled back separately.
-            if lineage.point.isLower(than: marker.point) { record.lineage?.point = marker.point }
+            if lineage.point.isOlder(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
         guard record.disks.allSatisfy(sighting.disks.contains) else { return .init(.unmounted, host: holder) }
@@ -107,7 +109,7 @@ package struct VolumeGate {
 
     /// Returns a start blocker if another copy of the volume has writes that this directory lacks, unless that copy was
     /// explicitly overruled.
-    private func holdForNewerData(of record: LineageRecord) -> LineageRecord.StartBlocker? {
+    private func holdForNewerData(of record: VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {
             guard let lineage = other.lineage, !own.descends(from: lineage),
@@ -115,10 +117,10 @@ package struct VolumeGate {
                 !(other.isOfOtherHome && hasWonHomeConflict(record, against: lineage))
             else { continue }
             if lineage.id == own.id {
-                if !lineage.point.isLower(than: own.point) { return .init(.behind, host: other.host) }
+                if !lineage.point.isOlder(than: own.point) { return .init(.behind, host: other.host) }
             } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.isSuccessor(of: own) {
                 return .init(.foreign, host: other.host)
-            } else if other.isChosen, own.point.isLower(than: lineage.point) {
+            } else if other.isChosen, own.point.isOlder(than: lineage.point) {
                 // A copy that a user has restored has a new lineage ID, but retains its point.
                 return .init(.behind, host: other.host)
             }
@@ -128,7 +130,7 @@ package struct VolumeGate {
 
     /// Returns whether both sides of a partition have chosen a home host for the same epoch, and the order names this host. See
     /// `HomeConflictResolver`.
-    private func hasWonHomeConflict(_ record: LineageRecord, against other: Lineage) -> Bool {
+    private func hasWonHomeConflict(_ record: VolumeLineageRecord, against other: VolumeLineage) -> Bool {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
         // An adopted copy of the same lineage can't win before it is used, because it is only an older state of the other home
         // host's data.
@@ -142,10 +144,12 @@ package struct VolumeGate {
     /// set its copy aside.
     ///
     /// - Parameter highest: the highest epoch of the order and of all the volume's copies and directories.
-    package func accept(_ stored: LineageRecord?, over highest: UInt64, nonce: UInt64) -> LineageRecord {
+    package func accept(_ stored: VolumeLineageRecord?, over highest: UInt64, nonce: UInt64)
+        -> VolumeLineageRecord
+    {
         let epoch: UInt64 = max(highest, stored?.lineage?.point.epoch ?? 0)
-        var record = LineageRecord()
-        record.lineage = Lineage(id: nonce, point: VolumePoint(epoch: epoch, number: 0, nonce: nonce))
+        var record = VolumeLineageRecord()
+        record.lineage = VolumeLineage(id: nonce, point: VolumeVersion(epoch: epoch, number: 0, nonce: nonce))
         record.chosenOver = epoch
         record.isMade = sighting != nil
         record.hadEntries = sighting?.isEmpty == false
@@ -154,21 +158,22 @@ package struct VolumeGate {
     }
 }
 
-extension LineageRecord {
+extension VolumeLineageRecord {
     /// Creates the record of a volume that was created from a copy.
     ///
     /// - Parameters:
     ///   - lineage: the copy's lineage; nil if an earlier release sent the copy.
     ///   - highest: the highest epoch of the order and of all the volume's copies and directories.
-    package init(adopting lineage: Lineage?, over highest: UInt64, nonce: UInt64) {
+    package init(adopting lineage: VolumeLineage?, over highest: UInt64, nonce: UInt64) {
         self.init()
-        self.lineage = lineage ?? Lineage(id: nonce, point: VolumePoint(epoch: 0, number: 0, nonce: nonce))
+        self.lineage =
+            lineage ?? VolumeLineage(id: nonce, point: VolumeVersion(epoch: 0, number: 0, nonce: nonce))
         chosenOver = max(highest, lineage?.point.epoch ?? 0)
         isMade = true
     }
 
     /// The marker that must be written to the directory before this record is stored; nil if none is needed.
-    package var markerToWrite: VolumeMarker? {
+    package var markerToWrite: VolumeIdentityMarker? {
         guard hold == nil, isMade, let lineage, marked?.epoch != lineage.point.epoch else { return nil }
         return lineage.marker
     }

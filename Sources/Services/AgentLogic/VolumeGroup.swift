@@ -94,7 +94,7 @@ package struct VolumeGroup {
     /// Returns the reason that `host` reports for being unable to start a member, or nil if it reports none.
     package func startFailureReason(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
-            ?? host.details.copies(of: volumes).map(\.trouble).first { !$0.isEmpty }
+            ?? host.details.volumeCopies(containing: volumes).map(\.trouble).first { !$0.isEmpty }
     }
 
     package func assignments(on host: HostStatus) -> [HostStatus.Assignment] {
@@ -106,7 +106,9 @@ package struct VolumeGroup {
     /// takeover, hosts that can start the group come before those that can't.
     package func copyCandidates(among hosts: [ViewedHost]) -> [String] {
         let volumes = volumes
-        func hasCopy(_ hostStatus: HostStatus) -> Bool { !hostStatus.details.copies(of: volumes).isEmpty }
+        func hasCopy(_ hostStatus: HostStatus) -> Bool {
+            !hostStatus.details.volumeCopies(containing: volumes).isEmpty
+        }
         func rank(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
             let isBarred: Bool =
                 startFailureReason(on: hostStatus) != nil && (takesOver || !hasCopy(hostStatus))
@@ -125,8 +127,10 @@ package struct VolumeGroup {
     /// Returns the hosts with the newest copies, which receive PostgreSQL's log.
     package func logHolders(among hosts: [ViewedHost]) -> [String] {
         let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != home }.compactMap { host in
-            host.hostStatus.details.copies(of: volumes).first { $0.source == home && $0.epoch >= epoch }
-                .map { (host: host.hostStatus.host, time: $0.time) }
+            host.hostStatus.details.volumeCopies(containing: volumes).first {
+                $0.source == home && $0.epoch >= epoch
+            }
+            .map { (host: host.hostStatus.host, time: $0.time) }
         }
         return holders.sorted { $0.time > $1.time }.prefix(copies - 1).map(\.host)
     }
@@ -136,7 +140,10 @@ package struct VolumeGroup {
     /// superseded that data, returns the home host instead.
     package func hostWithLaterData(among hosts: [ViewedHost]) -> String? {
         let epochs = hosts.map { host in
-            (host: host, epoch: volumes.map { host.hostStatus.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)
+            (
+                host: host,
+                epoch: volumes.map { host.hostStatus.details.volumeRecord(of: $0)?.epoch ?? 0 }.min() ?? 0
+            )
         }
         guard let latest = epochs.max(by: { $0.epoch < $1.epoch }), latest.epoch > epoch, latest.host.isAlive,
             epochs.count(where: { $0.epoch == latest.epoch }) == 1
@@ -158,7 +165,7 @@ package struct VolumeGroup {
         let records: [VolumeRecord] = hosts.flatMap(\.details.volumeRecords).filter {
             $0.volumes.contains(where: volumes.contains)
         }
-        let lineages: [Lineage] =
+        let lineages: [VolumeLineage] =
             records.flatMap(\.lineages.values)
             + hosts.flatMap { host in volumes.compactMap { host.details.lineages?[$0]?.lineage } }
         return (records.map(\.epoch) + lineages.map(\.point.epoch)).max() ?? 0

@@ -5,7 +5,7 @@ import Placement
 package struct VolumeReplica: Hashable, Sendable {
     package let host: String
     /// The data's lineage; nil if an earlier release wrote it.
-    package let lineage: Lineage?
+    package let lineage: VolumeLineage?
     /// The copy's record; nil if this is the volume's directory.
     package let copy: VolumeRecord?
     /// Whether the directory was adopted or restored, and hasn't been in use since.
@@ -17,7 +17,7 @@ package struct VolumeReplica: Hashable, Sendable {
     var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
 
     /// Returns whether this directory has been used in a later epoch than `other`, and so has replaced that lineage.
-    func isSuccessor(of other: Lineage) -> Bool {
+    func isSuccessor(of other: VolumeLineage) -> Bool {
         !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
     }
 
@@ -26,17 +26,17 @@ package struct VolumeReplica: Hashable, Sendable {
         -> [VolumeReplica]
     {
         let copies: [VolumeReplica] = hosts.flatMap { status in
-            status.details.copies(of: [volume]).map {
+            status.details.volumeCopies(containing: [volume]).map {
                 VolumeReplica(
                     host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false,
                     isOfOtherHome: $0.source != own)
             }
         }
         let directories: [VolumeReplica] = hosts.compactMap { status in
-            let record: LineageRecord? = status.details.lineages?[volume]
+            let record: VolumeLineageRecord? = status.details.lineages?[volume]
             // A previous home host may still report the volume as missing after its disk was mounted late. The volume record is
             // stored on that disk, so it shows whether the disk is there.
-            let hasDisk: Bool = status.details.record(of: volume) != nil
+            let hasDisk: Bool = status.details.volumeRecord(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk
             else { return nil }

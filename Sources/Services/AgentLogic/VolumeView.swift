@@ -9,7 +9,7 @@ import Workloads
 package struct ViewedHost: Sendable {
     package let hostStatus: HostStatus
     package let isAlive: Bool
-    /// The seconds since the host's last heartbeat. See `PlacedHost.silence`.
+    /// The seconds since the host's last heartbeat. See `HostStatusWithLiveness.silence`.
     package let silence: UInt64?
     /// The workloads that the host was invited to run; empty if that isn't known.
     package let names: [IdentityPattern]
@@ -122,7 +122,8 @@ package struct VolumeView {
         volumes.contains { volume in
             guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
                 hold.reason == .behind || hold.reason == .foreign,
-                let ahead = status(of: hold.host)?.details.copies(of: [volume]).first?.lineages[volume],
+                let ahead = status(of: hold.host)?.details.volumeCopies(containing: [volume]).first?.lineages[
+                    volume],
                 let own = copy.held?.lineages[volume]
             else { return false }
             return hold.reason == .behind ? !own.descends(from: ahead) : own.id != ahead.id
@@ -171,14 +172,16 @@ package struct VolumeView {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
             host.isAlive && !served.contains(host.hostStatus.host)
-                && host.hostStatus.details.copies(of: group.volumes).contains { $0.time < limit }
+                && host.hostStatus.details.volumeCopies(containing: group.volumes).contains {
+                    $0.time < limit
+                }
         }.map(\.hostStatus.host)
     }
 }
 
 extension PlacedWorkloadList {
     /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
-    package func lease(of name: WorkloadName, _ hosts: [ViewedHost]) -> LeaseView? {
+    package func lease(of name: WorkloadName, _ hosts: [ViewedHost]) -> LeaseAssessment? {
         guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
         else {
             return nil
@@ -187,7 +190,7 @@ extension PlacedWorkloadList {
         for host in hosts where host.isAlive {
             living[host.hostStatus.host] = host.hostStatus.details.leases[name]
         }
-        return LeaseView(
+        return LeaseAssessment(
             origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.homeHost), living: living,
             off: Set(formerStatuses.map(\.host)))
     }

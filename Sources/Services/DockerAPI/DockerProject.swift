@@ -149,7 +149,7 @@ struct DockerProject {
         // A service that the requesting workload may not call has no address.
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = OrderScope.allCases.lazy.compactMap {
-            StoredOrders.order(PlacementOrder.key(of: name), $0, in: paths)
+            StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: paths)
         }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
         if container.since == 0 { container.since = container.created }

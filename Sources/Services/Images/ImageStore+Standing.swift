@@ -30,7 +30,7 @@ extension ImageStore {
     /// Returns the digest with which the domain runs a workload's image, if this host should switch to it. Returns nil if there
     /// is no such order, or if the local image is the same version or is meant to replace the deployed one.
     package func deployedDigest(of name: ImageName, in workload: WorkloadName) -> String? {
-        guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
+        guard let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }

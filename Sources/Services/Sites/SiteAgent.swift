@@ -35,7 +35,7 @@ package final class SiteAgent {
 
     /// Returns whether any sites are deployed, or the Caddy workload of former sites still exists.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
-        if StoredOrders.order(PlacementOrder.key(of: .sites), .host, in: paths) != nil { return true }
+        if StoredOrders.order(PlacementOrder.storeKey(of: .sites), .host, in: paths) != nil { return true }
         guard let runner = try? RunnerClient(paths) else { return false }
         return (try? SitePlan.currentRoutes(runner).routes.isEmpty) == false
     }
@@ -96,8 +96,10 @@ package final class SiteAgent {
 
     private func readOrders(_ runner: RunnerClient) throws {
         plan = try SitePlan(runner)
-        orderFiles = Set(plan.routes.map { paths.orderFile(PlacementOrder.key(of: $0.workload), $0.scope) })
-            .sorted()
+        orderFiles = Set(
+            plan.routes.map { paths.orderFile(PlacementOrder.storeKey(of: $0.workload), $0.scope) }
+        )
+        .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
         host.status.hasKeys = HostPeer.local(paths)?.mayRunEverything ?? true
         let keys = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).filter {

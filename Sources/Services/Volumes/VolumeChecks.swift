@@ -27,7 +27,8 @@ package enum VolumeChecks {
             func recordAtHome(of volume: String) -> VolumeRecord? {
                 group.home.isEmpty || group.home == own
                     ? VolumeRecords(paths: paths).record(of: volume)
-                    : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.record(of: volume)
+                    : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.volumeRecord(
+                        of: volume)
             }
             let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
             return (group.copies > 1 ? [copiesFinding(group, hosts, record?.trouble ?? "")] : [])
@@ -139,7 +140,7 @@ package enum VolumeChecks {
         -> Finding
     {
         let held: [(host: ViewedHost, record: VolumeRecord)] = hosts.flatMap { host in
-            host.hostStatus.details.copies(of: group.volumes).map { (host, $0) }
+            host.hostStatus.details.volumeCopies(containing: group.volumes).map { (host, $0) }
         }
         let ages: [String] = held.map {
             "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which is not responding"), "

@@ -16,22 +16,22 @@ enum SealingCost {
         let signer = SigningKeyPair(seed: random())
         let now = WallTime(seconds: Int64(time(nil)))
         let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
-        let trust = OrderTrust(bundle: bundle, revoked: [])
+        let trust = OrderVerifier(bundle: bundle, revoked: [])
         let certificate = try CertificateContents(
             operating: .placement, in: bundle.trustDomain, key: signer.publicKey, names: [.everything],
             on: nil,
             at: now, for: .seconds(600), serial: 1
         ).signed(by: root)
-        var keys: [[ReaderKey]] = try (0..<hosts).map { number in
+        var keys: [[OrderDecryptionKey]] = try (0..<hosts).map { number in
             let key = SigningKeyPair(seed: random())
             let host = HostRegistry.Host(
                 name: "h\(number)", key: key.publicKey, names: [.everything], joined: now)
             return [
-                ReaderKey(
+                OrderDecryptionKey(
                     key, try host.issuerCertificate(of: bundle.trustDomain, by: root, at: now, serial: 1))!
             ]
         }
-        keys[0].append(ReaderKey(signer, certificate)!)
+        keys[0].append(OrderDecryptionKey(signer, certificate)!)
         let orders: [(key: String, bytes: [UInt8])] = try (0..<workloads).map { number in
             let name = try WorkloadName(namespace: "default", name: "w\(number)")
             let spec = WorkloadSpec(
@@ -42,22 +42,25 @@ enum SealingCost {
             return (order.key, order.signed(by: signer, certificate: certificate))
         }
         for _ in 0..<rounds {
-            var all = keys.map { _ in OrderSealing(seed: random()) }
+            var all = keys.map { _ in OrderEncryptionLayer(seed: random()) }
             for host in all.indices {
                 all[host].updateKeysAndTrust(keys[host], trust, at: now)
-                for (key, value) in all[host].takeUnpublishedRecords() {
-                    for hearer in 0...min(host, 1) { all[hearer].receive(record: value, under: key, at: now) }
+                for (key, value) in all[host].takeUnpublishedReaderRecords() {
+                    for hearer in 0...min(host, 1) {
+                        all[hearer].receiveReaderRecord(value, under: key, at: now)
+                    }
                 }
             }
             var values: [[UInt8]] = []
             let durations: [Int] = [0, 1].map { host in
                 let begin = clock()
-                if host == 0 { values = orders.map { all[0].seal($0.bytes, under: $0.key) } }
+                if host == 0 { values = orders.map { all[0].encryptOrderForStore($0.bytes, under: $0.key) } }
                 for (order, value) in zip(orders, values) {
                     precondition(
-                        all[host].open(value, under: order.key) == order.bytes, "a seal doesn't open")
-                    _ = all[host].keysDueForRepair(
-                        held: { _ in order.bytes }, precedes: { _ in false },
+                        all[host].decryptStoredOrder(value, under: order.key) == order.bytes,
+                        "a seal doesn't open")
+                    _ = all[host].storeKeysDueForRewrite(
+                        localOrder: { _ in order.bytes }, hostGoesFirst: { _ in false },
                         at: MonotonicTime(nanoseconds: 1))
                 }
                 return clock() - begin

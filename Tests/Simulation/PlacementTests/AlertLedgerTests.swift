@@ -22,7 +22,7 @@ struct AlertLedgerTests {
             _ part: [String], _ troubles: [AlertCondition] = [], reaching: Set<String> = ["a", "b", "c"]
         ) {
             for host in Array(repeating: part, count: 6).joined() {
-                var view = AlertLedger.View(host: host)
+                var view = AlertLedger.DomainHealthSnapshot(host: host)
                 view.managers = part
                 for other in ledgers.keys.sorted() {
                     if part.contains(other) { view.living[other] = 1 } else { view.silent[other] = 1 }
@@ -86,7 +86,7 @@ struct AlertLedgerTests {
 
     @Test("the ledger holds a limited number of incidents")
     func limit() {
-        var (ledger, view) = (AlertLedger(), AlertLedger.View(host: "a"))
+        var (ledger, view) = (AlertLedger(), AlertLedger.DomainHealthSnapshot(host: "a"))
         view.troubles = (0...Limits.incidentsMaximum).map { AlertCondition(.failed, "a/w\($0)", on: "a", "") }
         ledger.updateIncidents(view, for: [Self.hook], at: JournalTests.begin)
         #expect(ledger.incidents.count == Limits.incidentsMaximum)
@@ -102,7 +102,7 @@ struct AlertLedgerTests {
         let key = Self.key(2)
         let now = JournalTests.begin
         let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
-        let trust = OrderTrust(bundle: bundle, revoked: [])
+        let trust = OrderVerifier(bundle: bundle, revoked: [])
         func certificate(_ names: IdentityPattern, by root: SigningKeyPair) throws -> Certificate {
             try CertificateContents(
                 operating: .placement, in: bundle.trustDomain, key: key.publicKey, names: [names], on: nil,
@@ -110,24 +110,26 @@ struct AlertLedgerTests {
                 for: .seconds(60), serial: 1
             ).signed(by: root)
         }
-        #expect(ManagerKey(key, try certificate(.meshOwn, by: root), trust, at: now) == nil)
-        #expect(ManagerKey(key, try certificate(.everything, by: Self.key(3)), trust, at: now) == nil)
-        let manager = try #require(ManagerKey(key, try certificate(.everything, by: root), trust, at: now))
+        #expect(ManagerSigningKey(key, try certificate(.meshOwn, by: root), trust, at: now) == nil)
+        #expect(ManagerSigningKey(key, try certificate(.everything, by: Self.key(3)), trust, at: now) == nil)
+        let manager = try #require(
+            ManagerSigningKey(key, try certificate(.everything, by: root), trust, at: now))
         var settings = AlertSettings()
         settings.receivers = [Self.hook]
-        var bytes = ManagerRecord.signed(
+        var bytes = ManagerAlertRecord.encodeSigned(
             by: manager, on: "a", revision: 1, settings, AlertLedger(), for: [manager.seal.publicKey],
             seed: [UInt8](repeating: 4, count: 32))
-        let record = try #require(ManagerRecord(canonical: bytes, trust, at: now))
+        let record = try #require(ManagerAlertRecord(canonical: bytes, trust, at: now))
         #expect(
-            record.open(by: manager.seal)?.settings == settings
-                && record.open(by: SealKey(of: root)) == nil)
+            record.decrypt(with: manager.seal)?.settings == settings
+                && record.decrypt(with: SealDecryptionKey(of: root)) == nil)
         #expect(
-            ManagerRecord(
-                canonical: bytes, OrderTrust(bundle: bundle, revoked: [key.publicKey.keyID]), at: now) == nil)
-        #expect(ManagerRecord(canonical: bytes, trust, at: now + .seconds(3_600)) == nil)
+            ManagerAlertRecord(
+                canonical: bytes, OrderVerifier(bundle: bundle, revoked: [key.publicKey.keyID]), at: now)
+                == nil)
+        #expect(ManagerAlertRecord(canonical: bytes, trust, at: now + .seconds(3_600)) == nil)
         bytes[30] ^= 1
-        #expect(ManagerRecord(canonical: bytes, trust, at: now) == nil)
+        #expect(ManagerAlertRecord(canonical: bytes, trust, at: now) == nil)
     }
 }
 
@@ -136,41 +138,46 @@ struct AlertLedgerTests {
         "history-and-alerts",
         { bytes in
             if var page = HistoryPage(canonical: bytes) {
-                page.decryptOutputs(by: SealKey(of: AlertLedgerTests.key(1)))
-                var journal = Journal()
+                page.decryptOutputs(by: SealDecryptionKey(of: AlertLedgerTests.key(1)))
+                var journal = HistoryJournal()
                 for entry in page.entries { journal.add(entry) }
             }
             _ = AlertSettings(canonical: bytes)?.receivers.map(\.label)
-            _ = (try? CBOR(canonical: bytes)).flatMap(HostReport.init)
+            _ = (try? CBOR(canonical: bytes)).flatMap(HostAlertReport.init)
             guard var ledger = AlertStatus(canonical: bytes)?.ledger else { return }
             ledger.merge(ledger)
             ledger.updateIncidents(
-                AlertLedger.View(host: "a"), for: [AlertLedgerTests.hook], at: JournalTests.begin)
+                AlertLedger.DomainHealthSnapshot(host: "a"), for: [AlertLedgerTests.hook],
+                at: JournalTests.begin)
         }
     )
 
     @Test("no damage to a page of history, a report or a ledger ends its reader")
     func mutations() throws {
-        var (status, settings, view) = (AlertStatus(), AlertSettings(), AlertLedger.View(host: "a"))
+        var (status, settings, view) = (
+            AlertStatus(), AlertSettings(), AlertLedger.DomainHealthSnapshot(host: "a")
+        )
         view.troubles = [AlertLedgerTests.crash]
         settings.receivers = [AlertLedgerTests.hook]
         status.ledger.updateIncidents(view, for: settings.receivers, at: JournalTests.begin)
         let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
-        let reader = SealKey(of: AlertLedgerTests.key(1)).publicKey
+        let reader = SealDecryptionKey(of: AlertLedgerTests.key(1)).publicKey
         let seeds = [
-            page.published(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
+            page.encryptedForPublishing(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
             settings.encoded(),
-            HostReport(revision: 1, troubles: view.troubles).item.encoded(),
+            HostAlertReport(revision: 1, troubles: view.troubles).item.encoded(),
         ]
         try Mutations.check("history-and-alerts", of: [Self.property], from: seeds)
     }
 
     @Test("pauses grow after refusals and follow Retry-After, and stay short during an outage")
     func pauses() {
-        func pause(_ failure: DeliveryFailure, _ failures: UInt64, retryAfter: Int? = nil) -> Double {
-            DeliveryFailure.decode(exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures)
-                .pause
-                .seconds
+        func pause(_ failure: AlertDeliveryFailure, _ failures: UInt64, retryAfter: Int? = nil) -> Double {
+            AlertDeliveryFailure.decode(
+                exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures
+            )
+            .pause
+            .seconds
         }
         #expect([1, 5, 99].map { pause(.login, $0) } == [2, 32, 4_096] && pause(.unreachable, 99) == 5)
         #expect([1, 120, 128, 1 << 40].map { pause(.refused, 1, retryAfter: $0) } == [2, 128, 128, 4_096])

@@ -17,7 +17,7 @@ struct CrowdTests {
         for index in earlier { world.hosts[index].isEarlier = true }
         world.spread(
             try (0..<hosts).map {
-                PlacedSpec(workload: try WorkloadName(namespace: "default", name: "w\($0)"), version: 1)
+                SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "w\($0)"), version: 1)
             })
         world.run(for: .seconds(6))
         return world

@@ -25,7 +25,7 @@ import Workloads
     func home(hasVolume: Bool) {
         for duty in [HostStatus.SchedulingStatus.drained, .cordoned] {
             var world = world(seed: 1)
-            var spec = PlacedSpec(workload: name, version: 1)
+            var spec = SchedulingSpec(workload: name, version: 1)
             spec.volumes = ["shop/data"]
             spec.placement.home = world.hosts[0].placer.hostStatus.host
             world.hosts[0].facts.duty = duty
@@ -43,7 +43,7 @@ import Workloads
             var world = world(seed: seed)
             for index in world.hosts.indices { world.hosts[index].facts.volumeWriters = [name] }
             world.brokenVersions[1] = .seconds(1)
-            world.apply(PlacedSpec(workload: name, version: 1), on: 0)
+            world.apply(SchedulingSpec(workload: name, version: 1), on: 0)
             world.run(for: .seconds(2_000))
             #expect((2...4).contains(world.tally.starts), "seed \(seed): \(world.tally)")
         }

@@ -17,7 +17,7 @@ struct HostResetTests {
         world.provingDuration = .seconds(5)
         world.run(for: .seconds(1))
         for number in 0..<workloads {
-            var spec = PlacedSpec(
+            var spec = SchedulingSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(number)"), version: 1)
             spec.placement.count = .number(number % 8 == 0 ? 2 : 1)
             world.apply(spec, on: 0)

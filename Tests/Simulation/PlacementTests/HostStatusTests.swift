@@ -29,11 +29,11 @@ struct HostStatusTests {
         hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
         hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true
         hostStatus.setbacks = [
-            DeploymentSetback(web, version: 9, .ended("exit code 3")),
-            DeploymentSetback(web, version: 8, .overridden(by: "b")),
-            DeploymentSetback(web, version: 7, .notUpdated("no registry")),
+            OrderProblemReport(web, version: 9, .ended("exit code 3")),
+            OrderProblemReport(web, version: 8, .overridden(by: "b")),
+            OrderProblemReport(web, version: 7, .notUpdated("no registry")),
         ]
-        hostStatus.details.pressure = HostPressure(.memory, isAcute: true)
+        hostStatus.details.pressure = HostResourcePressure(.memory, isAcute: true)
         let line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: web)
         hostStatus.details.ports = [
             GatewayPortStatus(line, result: 98), GatewayPortStatus(line, result: nil),

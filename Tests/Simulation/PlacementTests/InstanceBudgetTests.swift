@@ -48,7 +48,7 @@ struct InstanceBudgetTests {
     func changes() throws {
         for seed: UInt64 in 1...10 {
             var world = world(3, seed: seed)
-            var spec = PlacedSpec(
+            var spec = SchedulingSpec(
                 workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
             spec.placement.count = .number(3)
             spec.placement.budget = try budget("100%")
@@ -68,7 +68,7 @@ struct InstanceBudgetTests {
     @Test("on a single host instances are updated one at a time, even if the budget spares none")
     func alone() throws {
         var world = world(1, seed: 1)
-        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+        var spec = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         spec.placement.count = .number(2)
         spec.placement.budget = try budget("2")
         world.apply(spec, on: 0)
@@ -88,9 +88,9 @@ struct InstanceBudgetTests {
         for seed: UInt64 in 1...10 {
             var world = world(4, seed: seed)
             world.startDuration = .seconds(2)
-            var specs: [PlacedSpec] = []
+            var specs: [SchedulingSpec] = []
             for number in 0..<3 {
-                var spec = PlacedSpec(
+                var spec = SchedulingSpec(
                     workload: try WorkloadName(namespace: "default", name: "db-\(number)"), version: 1)
                 spec.placement.isExclusive = true
                 spec.placement.home = "h\(number)"
@@ -106,12 +106,12 @@ struct InstanceBudgetTests {
                 world.apply(spec, on: 0)
             }
             var fewest = 3
-            var said: Set<BudgetWait> = []
+            var said: Set<DisruptionBudgetWait> = []
             for _ in 0..<3_000 {
                 world.run(for: .milliseconds(10))
                 fewest = min(fewest, ready(world))
                 said.formUnion(
-                    world.hosts[0].placer.hostResponses(to: specs[2].workload).flatMap(\.waits))
+                    world.hosts[0].placer.placementReports(for: specs[2].workload).flatMap(\.waits))
             }
             #expect(fewest == 2 && world.tally.doubled.isEmpty, "seed \(seed): \(fewest)")
             #expect(world.hosts[3].programs.count == 3, "seed \(seed): \(world.shortcomings)")
@@ -124,7 +124,7 @@ struct InstanceBudgetTests {
     )
     func never() throws {
         var world = world(2, seed: 1)
-        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
+        var spec = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
         spec.placement.isExclusive = true
         spec.placement.home = "h0"
         spec.placement.budget = try budget("1")
@@ -134,7 +134,7 @@ struct InstanceBudgetTests {
         world.apply(spec, on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[0].programs.count == 1 && world.tally.ends == 0)
-        let says = world.hosts[1].placer.hostResponses(to: spec.workload).flatMap(\.waits)
+        let says = world.hosts[1].placer.placementReports(for: spec.workload).flatMap(\.waits)
         #expect(says.contains { $0.isPermanent }, "\(says)")
     }
 }

@@ -36,7 +36,7 @@ struct InstanceScalerTests {
         let start = MonotonicTime(nanoseconds: 0)
         var scaler = InstanceScaler(UInt64(usages.count), at: start)
         for time in stride(from: 15, through: seconds, by: 15) {
-            scaler.decide(usages, range, reserve, at: start + .seconds(time))
+            scaler.updateInstanceCount(usages, range, reserve, at: start + .seconds(time))
         }
         return scaler.count
     }
@@ -102,7 +102,7 @@ struct InstanceScalerTests {
             var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
             world.run(for: .seconds(1))
             let name = try WorkloadName(namespace: "default", name: "web")
-            var spec = PlacedSpec(workload: name, version: 1)
+            var spec = SchedulingSpec(workload: name, version: 1)
             (spec.placement.count, spec.placement.reserve) = (.number(2), reserve)
             spec.placement.range = try Self.range("least=2", "most=6", "processor=70%", "down=30s")
             world.apply(spec, on: 0)

@@ -16,13 +16,13 @@ struct JournalTests {
         HistoryEntry(kind, name, text, output: output, at: begin + .seconds(UInt64(seconds)))
     }
 
-    private func all(_ journal: Journal) -> [HistoryEntry] {
+    private func all(_ journal: HistoryJournal) -> [HistoryEntry] {
         journal.pages.values.joined().sorted { $0.time < $1.time }
     }
 
     @Test("a crash loop is counted from its third end on, until a change or a long pause")
     func repetitions() {
-        var journal = Journal()
+        var journal = HistoryJournal()
         for round in 0..<100 {
             journal.add(Self.entry("a/web", "started", .start, after: round * 60))
             journal.add(Self.entry("a/web", "ended", output: "try \(round)", after: round * 60))
@@ -37,7 +37,7 @@ struct JournalTests {
 
     @Test("a noisy workload stays within the size, and takes nothing from the others")
     func size() {
-        var journal = Journal(seed: 77)
+        var journal = HistoryJournal(seed: 77)
         journal.add(Self.entry("a/db", "ended at night", after: 0))
         let long = String(repeating: "x", count: Limits.historyTextBytesMaximum + 1)
         for round in 1...600 {
@@ -55,7 +55,7 @@ struct JournalTests {
 
     @Test("entries of more than five weeks ago make room before the journal grows")
     func age() {
-        var journal = Journal()
+        var journal = HistoryJournal()
         for hour in stride(from: 0, to: 24 * 200, by: 6) {
             journal.add(Self.entry("a/web", "ended", after: hour * 3_600))
         }
@@ -64,18 +64,22 @@ struct JournalTests {
 
     @Test("a host that was installed again takes its former entries over once")
     func absorption() {
-        var journal = Journal()
+        var journal = HistoryJournal()
         journal.add(Self.entry("a/web", "new", after: 9))
-        for _ in 0..<2 { journal.importEntries([Self.entry("a/web", "old", after: 1)], of: 5) }
+        for _ in 0..<2 { journal.importEntries([Self.entry("a/web", "old", after: 1)], fromPage: 5) }
         #expect(all(journal).map(\.text) == ["old", "new"])
     }
 
     @Test("the last output in a shared history page can be decrypted only by its readers")
     func seal() throws {
-        let readers = (1...3).map { SealKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
+        let readers = (1...3).map {
+            SealDecryptionKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32)))
+        }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
         let bytes = HistoryPage(entries)
-            .published(by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32))
+            .encryptedForPublishing(
+                by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32)
+            )
             .encoded()
         #expect(!String(decoding: bytes, as: UTF8.self).contains("hunter2"))
         for (reader, output) in zip(readers, ["hunter2", "hunter2", ""]) {
@@ -87,11 +91,12 @@ struct JournalTests {
 
     @Test("keys that lead out of the history's directory name no page")
     func keys() {
-        #expect(HistoryPage.hostAndPageNumber(of: HistoryPage.key(of: "b", 127))?.number == 127)
+        #expect(
+            HistoryPage.hostAndPageNumber(fromKey: HistoryPage.storeKey(host: "b", page: 127))?.number == 127)
         for key in [
             "history:../1", "history:b/128", "history:b/-1", "history:/1", "history:b/1/2", "sheet:b/1",
         ] {
-            #expect(HistoryPage.hostAndPageNumber(of: key) == nil, "\(key)")
+            #expect(HistoryPage.hostAndPageNumber(fromKey: key) == nil, "\(key)")
         }
     }
 

@@ -24,7 +24,7 @@ import Workloads
         var work = PlacedWorkloadList.PlacedWorkload(name(0))
         (work.version, work.placement.count) = (1, .number(3))
         work.placement.reserve.memory = (seed % 2 == 0 ? 1 : 3) << 30
-        world.apply(PlacedSpec(work), on: 1)
+        world.apply(SchedulingSpec(work), on: 1)
         world.run(for: .seconds(20))
 
         var list = PlacedWorkloadList()

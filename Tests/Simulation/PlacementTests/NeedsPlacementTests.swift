@@ -10,16 +10,17 @@ import Workloads
 @Suite("Needs among hosts")
 struct NeedsPlacementTests {
     /// Two pages that need a database, which only `h1` may have.
-    private func begin(seed: UInt64) throws -> (PlacementWorld, PlacedSpec, PlacedSpec) {
+    private func begin(seed: UInt64) throws -> (PlacementWorld, SchedulingSpec, SchedulingSpec) {
         var capacity = PlacementSettings.ResourceRequest()
         capacity.memory = 64 << 30
         capacity.processors = 64_000
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
-        var database = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
+        var database = SchedulingSpec(
+            workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
         database.placement.isExclusive = true
         database.placement.home = "h1"
-        var page = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+        var page = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         page.placement.count = .number(2)
         page.needs = [StartDependency(workload: database.workload, condition: .started)]
         return (world, database, page)
@@ -57,7 +58,7 @@ struct NeedsPlacementTests {
             var world = started
             world.apply(database, on: 0)
             world.run(for: .seconds(5))
-            let cache = PlacedSpec(
+            let cache = SchedulingSpec(
                 workload: try WorkloadName(namespace: "default", name: "cache"), version: 1)
             var changed = database
             changed.version = 2

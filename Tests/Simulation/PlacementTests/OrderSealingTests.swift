@@ -10,15 +10,15 @@ import Workloads
 /// Hosts that share one store, and all hear each other.
 private struct SealedDomain {
     static let name = try! WorkloadName(namespace: "default", name: "db")
-    static let key = PlacementOrder.key(of: name)
+    static let key = PlacementOrder.storeKey(of: name)
     static let start = MonotonicTime(nanoseconds: 1)
 
     let root = SealedDomain.pair(1)
     let bundle: TrustBundle
     var revoked: Set<[UInt8]> = []
-    var hosts: [String: OrderSealing] = [:]
+    var hosts: [String: OrderEncryptionLayer] = [:]
     var records: [(key: String, value: [UInt8])] = []
-    var trust: OrderTrust { OrderTrust(bundle: bundle, revoked: revoked) }
+    var trust: OrderVerifier { OrderVerifier(bundle: bundle, revoked: revoked) }
 
     /// With the manager a, and b and g, which may run `default/*` and `guest/*`.
     init() throws {
@@ -44,27 +44,29 @@ private struct SealedDomain {
         ).signed(by: root)
     }
 
-    func keys(_ host: String, _ names: String, by signer: SigningKeyPair? = nil) throws -> [ReaderKey] {
+    func keys(_ host: String, _ names: String, by signer: SigningKeyPair? = nil) throws
+        -> [OrderDecryptionKey]
+    {
         let pair = Self.pair(of: host)
         let entry = HostRegistry.Host(
             name: host, key: pair.publicKey, names: [try Self.pattern(names)], joined: JournalTests.begin)
         let issuer = try entry.issuerCertificate(
             of: bundle.trustDomain, by: signer ?? root, at: JournalTests.begin, serial: 1)
-        return [try #require(ReaderKey(pair, issuer))]
+        return [try #require(OrderDecryptionKey(pair, issuer))]
     }
 
     mutating func join(
         _ host: String, _ names: String, operates: Bool = false, by signer: SigningKeyPair? = nil
     ) throws {
         var own = try keys(host, names, by: signer)
-        if operates { own.append(try #require(ReaderKey(Self.pair(2), try operatorCertificate()))) }
-        var sealing = hosts[host] ?? OrderSealing(seed: Self.pair(of: host).publicKey.bytes)
+        if operates { own.append(try #require(OrderDecryptionKey(Self.pair(2), try operatorCertificate()))) }
+        var sealing = hosts[host] ?? OrderEncryptionLayer(seed: Self.pair(of: host).publicKey.bytes)
         sealing.updateKeysAndTrust(own, trust, at: JournalTests.begin)
-        records += sealing.takeUnpublishedRecords()
+        records += sealing.takeUnpublishedReaderRecords()
         hosts[host] = sealing
         for name in hosts.keys {
             for (key, value) in records {
-                hosts[name]?.receive(record: value, under: key, at: JournalTests.begin)
+                hosts[name]?.receiveReaderRecord(value, under: key, at: JournalTests.begin)
             }
         }
     }
@@ -98,10 +100,10 @@ private struct SealedDomain {
     @discardableResult
     mutating func write(_ order: [UInt8], on host: String) throws -> (value: [UInt8], read: [String: [UInt8]])
     {
-        let sealed = hosts[host]?.seal(order, under: Self.key)
+        let sealed = hosts[host]?.encryptOrderForStore(order, under: Self.key)
         let value = try #require(sealed)
         var read: [String: [UInt8]] = [:]
-        for name in hosts.keys { read[name] = hosts[name]?.open(value, under: Self.key) }
+        for name in hosts.keys { read[name] = hosts[name]?.decryptStoredOrder(value, under: Self.key) }
         return (value, read)
     }
 
@@ -111,8 +113,8 @@ private struct SealedDomain {
     {
         let living = Set(hosts.keys)
         return living.sorted().filter { host in
-            hosts[host]?.keysDueForRepair(
-                held: { _ in order }, precedes: { $0 < host && living.contains($0) },
+            hosts[host]?.storeKeysDueForRewrite(
+                localOrder: { _ in order }, hostGoesFirst: { $0 < host && living.contains($0) },
                 at: Self.start + duration)
                 == [Self.key]
         }
@@ -188,7 +190,7 @@ extension [UInt8] {
             let statuses = ["o", "made-up"].map {
                 (hostStatus: HostStatus(host: $0, begun: 1), isAlive: isAlive)
             }
-            domain.hosts["a"]?.earlier = PlainTextOrderHosts(statuses, known: ["o": known], own: "a")
+            domain.hosts["a"]?.earlier = HostsNeedingPlainTextOrders(statuses, known: ["o": known], own: "a")
             return try domain.write(try domain.order(), on: "a").value.hasSecret
         }
         #expect(try isPlain("default/*"))
@@ -202,14 +204,16 @@ extension [UInt8] {
         let domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
         status.refusals[SealedDomain.name] = HostStatus.Refusal(version: 1, reason: "hunter2", kind: .failing)
-        status.setbacks = [DeploymentSetback(SealedDomain.name, version: 1, .ended("hunter2"))]
+        status.setbacks = [OrderProblemReport(SealedDomain.name, version: 1, .ended("hunter2"))]
         var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
         record.backups.trouble = "rest:https://ann:hunter2@example.com"
         status.details.volumeRecords = [record]
         status.details.copiesVolumes = true
-        let bytes = try #require(domain.hosts["b"]).seal(status: status) { _ in SealedDomain.name }
-        #expect(!bytes.hasSecret && domain.hosts["a"]?.open(status: bytes) == status)
-        let seen = try #require(domain.hosts["g"]?.open(status: bytes))
+        let bytes = try #require(domain.hosts["b"]).encodeWithPrivateTextsSealed(status) { _ in
+            SealedDomain.name
+        }
+        #expect(!bytes.hasSecret && domain.hosts["a"]?.decodeSealedStatus(bytes) == status)
+        let seen = try #require(domain.hosts["g"]?.decodeSealedStatus(bytes))
         #expect(!seen.encoded().hasSecret && seen.refusals[SealedDomain.name]?.kind == .failing)
     }
 
@@ -229,23 +233,26 @@ extension [UInt8] {
     func mutations() throws {
         var domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
-        status.setbacks = [DeploymentSetback(SealedDomain.name, version: 1, .ended("why"))]
+        status.setbacks = [OrderProblemReport(SealedDomain.name, version: 1, .ended("why"))]
         let keys = try domain.keys("b", "default/*")
         let trust = domain.trust
         let record = domain.records[0]
         let seeds: [[UInt8]] = [
             try domain.write(try domain.order(), on: "a").value, record.value,
-            try #require(domain.hosts["a"]).seal(status: status) { _ in nil },
+            try #require(domain.hosts["a"]).encodeWithPrivateTextsSealed(status) { _ in nil },
         ]
         let property: Mutations.Property = (
             "sealed-orders",
             { bytes in
-                var sealing = OrderSealing(seed: [UInt8](repeating: 1, count: 32))
+                var sealing = OrderEncryptionLayer(seed: [UInt8](repeating: 1, count: 32))
                 sealing.updateKeysAndTrust(keys, trust, at: JournalTests.begin)
-                sealing.receive(record: bytes, under: record.key, at: JournalTests.begin)
-                _ = (sealing.open(bytes, under: SealedDomain.key), sealing.open(status: bytes))
-                _ = sealing.keysDueForRepair(
-                    held: { _ in bytes }, precedes: { _ in false }, at: SealedDomain.start)
+                sealing.receiveReaderRecord(bytes, under: record.key, at: JournalTests.begin)
+                _ = (
+                    sealing.decryptStoredOrder(bytes, under: SealedDomain.key),
+                    sealing.decodeSealedStatus(bytes)
+                )
+                _ = sealing.storeKeysDueForRewrite(
+                    localOrder: { _ in bytes }, hostGoesFirst: { _ in false }, at: SealedDomain.start)
             }
         )
         try Mutations.check("sealed-orders", of: [property], from: seeds)

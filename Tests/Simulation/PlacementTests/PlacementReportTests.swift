@@ -18,8 +18,8 @@ struct PlacementReportTests {
         return world
     }
 
-    private func spec(_ name: String, version: UInt64 = 1, home: String = "") throws -> PlacedSpec {
-        var spec = PlacedSpec(
+    private func spec(_ name: String, version: UInt64 = 1, home: String = "") throws -> SchedulingSpec {
+        var spec = SchedulingSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
         spec.placement.reserve.memory = 1 << 30
         spec.placement.home = home

@@ -23,8 +23,8 @@ struct PlacementWorldTests {
         return world
     }
 
-    private func spec(_ name: String, instances: UInt64 = 1, version: UInt64 = 1) throws -> PlacedSpec {
-        var spec = PlacedSpec(
+    private func spec(_ name: String, instances: UInt64 = 1, version: UInt64 = 1) throws -> SchedulingSpec {
+        var spec = SchedulingSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
         spec.placement.count = .number(instances)
         spec.placement.reserve = capacity(gibibytes: 1, processors: 1)

@@ -41,14 +41,14 @@ struct ReturningHostTests {
     // MARK: Clones
 
     private func watch(_ number: UInt64, start: UInt64, restoration: UInt64 = 0, key: UInt8 = 1)
-        -> CloneDetector
+        -> ClonedHostDetector
     {
-        CloneDetector(
+        ClonedHostDetector(
             RunnerRunIdentity(number: number, start: start, restoration: restoration), secret: [key])
     }
 
     /// - Returns: which of the two stand down.
-    private func meet(_ one: CloneDetector, _ other: CloneDetector) -> [Bool] {
+    private func meet(_ one: ClonedHostDetector, _ other: ClonedHostDetector) -> [Bool] {
         var both = [one, other]
         for _ in 0..<3 {
             for mark in both.map(\.own) { for index in 0..<2 { _ = both[index].observeRun(mark) } }
@@ -83,18 +83,18 @@ struct ReturningHostTests {
 
     /// Lets the leases exchange their messages for some seconds.
     private func run(
-        _ leases: inout [String: Lease], _ terms: [String: LeaseTerm], _ seconds: Range<UInt64>,
+        _ leases: inout [String: FailoverLease], _ terms: [String: LeaseTerm], _ seconds: Range<UInt64>,
         hears: (String, String) -> Bool = { _, _ in true }
     ) {
-        func facts(_ host: String) -> Lease.HostConditions {
-            var facts = Lease.HostConditions(term: terms[host] ?? .none)
+        func facts(_ host: String) -> FailoverLease.HostConditions {
+            var facts = FailoverLease.HostConditions(term: terms[host] ?? .none)
             facts.living = Set(terms.keys.filter { $0 != host && hears(host, $0) })
             facts.ready = facts.living
             return facts
         }
         for step in (seconds.lowerBound * 10)..<(seconds.upperBound * 10) {
             let now = time(0) + .milliseconds(step * 100)
-            var messages = terms.keys.sorted().flatMap { leases[$0]?.advance(facts($0), at: now) ?? [] }
+            var messages = terms.keys.sorted().flatMap { leases[$0]?.runTimers(facts($0), at: now) ?? [] }
             while let message = messages.popLast() {
                 for host in terms.keys.sorted() where hears(host, message.sender) {
                     messages += leases[host]?.receive(message, facts(host), at: now) ?? []
@@ -108,8 +108,8 @@ struct ReturningHostTests {
         let record = LeaseRecord(TakeoverLeaseIdentity(host: "a", time: 1))
         let former = LeaseTerm(epoch: 1, holder: "a")
         let present = LeaseTerm(epoch: 2, holder: "c")
-        var leases: [String: Lease] = [:]
-        for host in ["a", "b", "c"] { leases[host] = Lease(record, host: host, run: 1, at: time(0)) }
+        var leases: [String: FailoverLease] = [:]
+        for host in ["a", "b", "c"] { leases[host] = FailoverLease(record, host: host, run: 1, at: time(0)) }
         run(&leases, ["a": former, "b": former, "c": former], 0..<10)
         let image = try #require(leases["b"]?.record)
         #expect(image.voters.hosts == ["a", "b", "c"] && leases["a"]?.deadline != nil)
@@ -117,7 +117,7 @@ struct ReturningHostTests {
         #expect(leases["c"]?.deadline != nil)
 
         // The voter's order is as old as its promise, and the former home still can't hear the present one.
-        leases["b"] = Lease(image, host: "b", run: 2, at: time(25))
+        leases["b"] = FailoverLease(image, host: "b", run: 2, at: time(25))
         run(&leases, ["b": former, "c": present], 25..<27)
         run(&leases, ["a": former, "b": former, "c": present], 27..<40) { $0 == "b" || $1 == "b" }
         #expect(leases["a"]?.deadline == nil)
@@ -134,7 +134,8 @@ struct ReturningHostTests {
             { bytes in
                 guard let mark = try? RunnerRunIdentity(CBOR(canonical: bytes)) else { return }
                 precondition((try? RunnerRunIdentity(mark.item)) == mark)
-                var watch = CloneDetector(RunnerRunIdentity(number: 1, start: 2, restoration: 0), secret: [1])
+                var watch = ClonedHostDetector(
+                    RunnerRunIdentity(number: 1, start: 2, restoration: 0), secret: [1])
                 _ = watch.observeRun(mark)
                 precondition(!watch.isClone)
             }

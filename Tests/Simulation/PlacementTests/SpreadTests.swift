@@ -15,8 +15,8 @@ import Workloads
         return PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
     }
 
-    private func spec(_ name: String, _ count: UInt64) throws -> PlacedSpec {
-        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
+    private func spec(_ name: String, _ count: UInt64) throws -> SchedulingSpec {
+        var spec = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
         spec.placement.count = .number(count)
         return spec
     }

@@ -21,8 +21,8 @@ struct VersionTrialTests {
         return world
     }
 
-    private func spec(_ count: PlacementSettings.InstanceCount = .number(1)) throws -> PlacedSpec {
-        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+    private func spec(_ count: PlacementSettings.InstanceCount = .number(1)) throws -> SchedulingSpec {
+        var spec = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         spec.placement.count = count
         spec.placement.reserve.memory = 1 << 30
         return spec

@@ -50,7 +50,7 @@ struct PlannerDomain: Equatable {
         }
         guard isCurrent || !checksExpectations else { return false }
         for (planned, order) in zip(batch, new) {
-            if let known = orders[planned.name], order.changesSpec(of: known) {
+            if let known = orders[planned.name], order.hasDifferentSpec(from: known) {
                 formerOrders[planned.name] = known
             }
             orders[planned.name] = order
@@ -121,7 +121,7 @@ struct PlannerDomain: Equatable {
         status.volumes = Set(volumes.filter { $0.value.contains(host) }.keys)
         (status.details.instances, status.details.generation) = ([], HostStatus.Details.currentGeneration)
         for (name, instance) in instances where instance.host == host {
-            let standing: HostStatus.Assignment.Standing =
+            let standing: HostStatus.Assignment.AssignmentPhase =
                 instance.state == .healthy ? .ready : instance.state == .ending ? .ending : .starting
             // Instances follow their orders at once here, so all versions can be 0.
             status.assignments[Slot(name)] =
@@ -134,10 +134,10 @@ struct PlannerDomain: Equatable {
     /// The assignment that a placer reports for a program that has failed, and isn't started again.
     private static let crashed: HostStatus.Assignment? = {
         var placer = HostPlacer(host: "a", begun: 1)
-        placer.update(PlacedSpec(workload: .domainStore, version: 0))
+        placer.update(SchedulingSpec(workload: .domainStore, version: 0))
         var launch = HostPlacer.LocalInstance(epoch: 0, version: 0, standing: .failing("exit code 7"))
         launch.signs = [.ended, .failed]
-        _ = placer.decide(
+        _ = placer.decidePlacement(
             [Slot(.domainStore): launch], HostPlacer.LocalHostState(), at: MonotonicTime(nanoseconds: 1))
         return placer.hostStatus.assignments[Slot(.domainStore)]
     }()

@@ -9,15 +9,15 @@ import Workloads
 
 extension Samples {
     mutating func addLineage() throws {
-        let point = VolumePoint(epoch: 1, number: 2, nonce: 3)
-        let lineage = with(Lineage(id: 4, point: point)) {
-            $0.recordOffer(point, to: "b")
-            $0.recordConfirmation(point, by: "b")
-            $0.advance(nonce: 5)
-            $0.recordOffer($0.point, to: "c")
+        let point = VolumeVersion(epoch: 1, number: 2, nonce: 3)
+        let lineage = with(VolumeLineage(id: 4, point: point)) {
+            $0.recordOfferedVersion(point, to: "b")
+            $0.recordConfirmedVersion(point, by: "b")
+            $0.advanceVersion(nonce: 5)
+            $0.recordOfferedVersion($0.point, to: "c")
         }
         try add("volume-marker", [lineage.marker])
-        let records = bareAndFull(LineageRecord()) {
+        let records = bareAndFull(VolumeLineageRecord()) {
             $0.lineage = lineage
             $0.marked = point
             $0.isMade = true
@@ -27,9 +27,9 @@ extension Samples {
             $0.chosenOver = 6
             $0.hold = .init(.behind, host: "b")
         }
-        try add("lineage-record", records, item: \.item, read: LineageRecord.init)
-        let chosen = with(LineageRecord()) { $0.wasChosen = true }
-        try add("chosen-lineage-record", [chosen], item: \.item, read: LineageRecord.init)
+        try add("lineage-record", records, item: \.item, read: VolumeLineageRecord.init)
+        let chosen = with(VolumeLineageRecord()) { $0.wasChosen = true }
+        try add("chosen-lineage-record", [chosen], item: \.item, read: VolumeLineageRecord.init)
         let copy = with(VolumeRecord(volumes: ["shop/data"], epoch: 1)) {
             $0.source = "a"
             $0.lineages = ["shop/data": lineage]
@@ -70,9 +70,9 @@ extension Samples {
             $0.placement.data.exceptions.local = ["/library"]
         }
         try add("spec-with-mounts", [spec], write: { $0.encoded() }, read: WorkloadSpec.init(canonical:))
-        try add("volume-examination", [VolumeExamination(spec)])
+        try add("volume-examination", [VolumeCheckRequest(spec)])
     }
 }
 
-extension VolumeMarker: CanonicalFormat {}
-extension VolumeExamination: CanonicalFormat {}
+extension VolumeIdentityMarker: CanonicalFormat {}
+extension VolumeCheckRequest: CanonicalFormat {}

@@ -9,12 +9,12 @@ import Primitives
 @testable import Workloads
 
 extension Fixtures {
-    var trust: OrderTrust { OrderTrust(bundle: bundle, revoked: []) }
+    var trust: OrderVerifier { OrderVerifier(bundle: bundle, revoked: []) }
 
     /// With a single reader, since the order of several is arbitrary.
-    var sealing: OrderSealing {
-        with(OrderSealing(seed: filled(1))) {
-            $0.updateKeysAndTrust([ReaderKey(operatorKey, placement)!], trust, at: time)
+    var sealing: OrderEncryptionLayer {
+        with(OrderEncryptionLayer(seed: filled(1))) {
+            $0.updateKeysAndTrust([OrderDecryptionKey(operatorKey, placement)!], trust, at: time)
         }
     }
 
@@ -83,12 +83,14 @@ extension Samples {
         }
         let answers: [RunnerAnswer] = [
             .list(given.rows), .done, .refused("what", fix: "fix"), .order(nil), .order([1]),
-            .hosts([PlacedHost(hostStatus: [1], isAlive: true)]), .placed(lists[0]), .placed(lists[1]),
+            .hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: true)]), .placed(lists[0]),
+            .placed(lists[1]),
             .tell(key: "key", value: [1]),
         ]
         try add("runner-answer", answers)
         try add(
-            "silent-host", [RunnerAnswer.hosts([PlacedHost(hostStatus: [1], isAlive: false, silence: 7)])])
+            "silent-host",
+            [RunnerAnswer.hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: false, silence: 7)])])
     }
 
     mutating func addOrders() throws {
@@ -122,10 +124,10 @@ extension Samples {
             read: given.trust.decodeVerified)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
-            return sealing.seal(signed(order), under: order.key)
+            return sealing.encryptOrderForStore(signed(order), under: order.key)
         } read: { bytes in
             var sealing = given.sealing
-            return try sealing.open(bytes, under: first.key).map(given.trust.decodeVerified)
+            return try sealing.decryptStoredOrder(bytes, under: first.key).map(given.trust.decodeVerified)
         }
     }
 
@@ -152,7 +154,7 @@ extension Samples {
             $0.isOnTrial = true
             $0.statedSigns = InstanceFlags(rawValue: 3)
         }
-        let causes: [DeploymentSetback.Cause] = [
+        let causes: [OrderProblemReport.Cause] = [
             .ended("e"), .unhealthy("u"), .overridden(by: "b"), .notUpdated("n"), .orphaned, .undone,
         ]
         let ports = try given.publications()
@@ -167,14 +169,14 @@ extension Samples {
             $0.reservations = [Slot(given.database): .init(host: "b", epoch: 7)]
             $0.refusals = [given.web: .init(version: 8, reason: "no room")]
             $0.counts = [given.web: .init(number: 9, reason: "busy")]
-            $0.setbacks = causes.map { DeploymentSetback(given.web, version: 10, $0) }
+            $0.setbacks = causes.map { OrderProblemReport(given.web, version: 10, $0) }
             $0.details.volumeTimes = ["data": 11]
             $0.details.operates = ["*/*"]
             $0.details.own = [given.database]
             $0.details.copiesVolumes = true
             $0.details.instances = given.rows.map { InstanceStatus($0, at: given.time, after: nil) }
             $0.details.leases = [given.web: leases[0], given.database: leases[1]]
-            $0.details.pressure = HostPressure(.memory, isAcute: true)
+            $0.details.pressure = HostResourcePressure(.memory, isAcute: true)
             $0.details.ports = [
                 GatewayPortStatus(ports[0], result: nil), GatewayPortStatus(ports[1], result: 98),
             ]
@@ -182,7 +184,8 @@ extension Samples {
         try add("host-status", statuses)
         try add(
             "sealed-host-status", [with(statuses[0]) { $0.setbacks = statuses[1].setbacks }],
-            write: { given.sealing.seal(status: $0) { _ in nil } }, read: { given.sealing.open(status: $0) })
+            write: { given.sealing.encodeWithPrivateTextsSealed($0) { _ in nil } },
+            read: { given.sealing.decodeSealedStatus($0) })
         try add("volume-record", given.volumeRecords, item: \.item, read: VolumeRecord.init)
         let withVolumes = with(statuses[0]) {
             $0.details.copiesVolumes = true
@@ -195,9 +198,10 @@ extension Samples {
         let given = given
         let trouble = AlertCondition(.disk, "data", on: "a", "full")
         try add(
-            "host-report", [HostReport(revision: 1, troubles: [trouble])], item: \.item, read: HostReport.init
+            "host-report", [HostAlertReport(revision: 1, troubles: [trouble])], item: \.item,
+            read: HostAlertReport.init
         )
-        let incidents = bareAndFull(Incident(origin: "b", number: 1, trouble, since: given.time)) {
+        let incidents = bareAndFull(AlertIncident(origin: "b", number: 1, trouble, since: given.time)) {
             $0.end = given.later
             $0.suspectedRunnerStart = 2
             $0.told = ["r": 3]
@@ -235,16 +239,17 @@ extension Samples {
             $0.failures = ["r": "refused"]
         }
         try add("alert-status", statuses)
-        let manager = ManagerKey(given.operatorKey, given.placement, given.trust, at: given.time)!
+        let manager = ManagerSigningKey(given.operatorKey, given.placement, given.trust, at: given.time)!
         let readers = [manager.seal.publicKey]
         try add(
             "manager-record", [settings[1]],
             write: {
-                ManagerRecord.signed(
+                ManagerAlertRecord.encodeSigned(
                     by: manager, on: "a", revision: 1, $0, ledger, for: readers, seed: filled(1))
             },
             read: {
-                ManagerRecord(canonical: $0, given.trust, at: given.time)?.open(by: manager.seal)?.settings
+                ManagerAlertRecord(canonical: $0, given.trust, at: given.time)?.decrypt(with: manager.seal)?
+                    .settings
             })
         let entries = bareAndFull(
             HistoryEntry(.end, "shop/web", "exit 1", details: ["by": "a"], at: given.later)
@@ -257,7 +262,7 @@ extension Samples {
         try add("history", [HistoryPage(entries)])
         try add(
             "sealed-history", [entries],
-            write: { HistoryPage($0).published(by: 1, for: readers, seed: filled(1)).encoded() },
+            write: { HistoryPage($0).encryptedForPublishing(by: 1, for: readers, seed: filled(1)).encoded() },
             read: { with(HistoryPage(canonical: $0)) { $0?.decryptOutputs(by: manager.seal) }?.entries })
     }
 }

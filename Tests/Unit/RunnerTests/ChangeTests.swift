@@ -99,7 +99,7 @@ import Workloads
         for entry in before {
             let placement = InstanceSupervisor.Placement(
                 .host, epoch: 1, version: web.versionHash(restartCount: 0))
-            _ = host.supervisor.update(entry.slot, to: web, by: placement, at: host.now)
+            _ = host.supervisor.updateSpecWithoutRestart(entry.slot, to: web, by: placement, at: host.now)
         }
         web.source = "/another.yaml"
         host.apply(web)

@@ -21,7 +21,7 @@ import Workloads
         supervisor.recordStart(slot, process: 7, at: start)
         _ = supervisor.recordExit(slot, .exited(code: code, said: ""), at: start)
         func orders(after seconds: UInt64, wall: Int64) -> [InstanceSupervisor.Action] {
-            watch.retryAfterClockStep(
+            watch.retryLaunchesIfClockStepped(
                 at: Now(monotonic: start + .seconds(seconds), wall: WallTime(seconds: wall)), for: &supervisor
             )
             return supervisor.dueActions(at: start + .seconds(seconds))

@@ -17,15 +17,15 @@ struct CopyTroublesTests {
         var facts = HostPlacer.LocalHostState()
         facts.details.volumeRecords = [VolumeRecord(volumes: ["p/data"], epoch: 1)]
         facts.details.volumeRecords[0].trouble = "the disk is full"
-        var troubles = CopyTroubles()
+        var troubles = VolumeCopyAlertDetector()
         let begin = MonotonicTime.current()
         func look(after seconds: UInt64, known: [AlertCondition] = []) -> [AlertCondition] {
-            troubles.detect(as: "a", [work], facts, known: known, at: begin + .seconds(seconds))
+            troubles.detectConditions(onHost: "a", [work], facts, known: known, at: begin + .seconds(seconds))
         }
         #expect(look(after: 0).isEmpty && look(after: 299).isEmpty)
         let found = look(after: 300)
         #expect(found.map(\.title) == ["the copy of p/db is overdue"])
-        troubles = CopyTroubles()
+        troubles = VolumeCopyAlertDetector()
         #expect(look(after: 301, known: found) == found)
         facts.details.volumeRecords[0].trouble = ""
         #expect(look(after: 302, known: found).isEmpty)
@@ -38,9 +38,9 @@ struct CopyTroublesTests {
             "p/a-b-c-d", "p/data@box-1-20261224-120300+", "p/data@here-20261224-120300",
             "p/data@box-20261224-120300",
         ]
-        var troubles = CopyTroubles()
+        var troubles = VolumeCopyAlertDetector()
         #expect(
-            troubles.detect(as: "box-1", [], facts, known: [], at: .current()).map(\.name) == [
+            troubles.detectConditions(onHost: "box-1", [], facts, known: [], at: .current()).map(\.name) == [
                 "p/data@box-20261224-120300"
             ])
     }

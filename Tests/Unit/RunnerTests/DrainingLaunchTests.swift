@@ -10,7 +10,7 @@ struct DrainingLaunchTests {
     )
     func signals() throws {
         let start = MonotonicTime(nanoseconds: 1)
-        var launch = DrainingLaunch(
+        var launch = DrainingLauncher(
             of: try WorkloadName(namespace: "default", name: "web"), version: 1, waitStatus: 0,
             stopTimeout: .seconds(10))
         #expect(launch.nextDeadline == nil && launch.takeDueSignal(at: start + .seconds(1_000)) == nil)

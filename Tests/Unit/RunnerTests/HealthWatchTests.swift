@@ -88,11 +88,11 @@ import Workloads
         // The result of an earlier process's check is ignored.
         #expect(supervisor.recordCheckResult(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
-            #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)
+            #expect(supervisor.kept[InstanceSupervisorTests.web]?.statusReport(at: now).state == .running)
             return
         }
         _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
-        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now))
+        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]?.statusReport(at: now))
         #expect(report.state == .waiting && report.health == nil)
         #expect(report.lastEnd == "stopped as unhealthy: timed out after 2000 ms")
         #expect(supervisor.nextDeadline == now + .milliseconds(100))
@@ -105,7 +105,7 @@ import Workloads
         var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check()
         #expect(
-            supervisor.update(
+            supervisor.updateSpecWithoutRestart(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: Self.begin)
                 == [])
         #expect(supervisor.nextDeadline == Self.begin + .milliseconds(100))
@@ -125,18 +125,18 @@ import Workloads
         _ = supervisor.ensureRunning(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
         _ = supervisor.dueActions(at: Self.begin)
         supervisor.recordStart(web, process: 10, at: Self.begin)
-        #expect(supervisor.kept[web]?.report(at: now).isUnready == true)
+        #expect(supervisor.kept[web]?.statusReport(at: now).isUnready == true)
         #expect(supervisor.dueActions(at: now) == [.check(web, process: 10, of: .readiness)])
         #expect(
             supervisor.recordCheckResult(web, process: 10, of: .readiness, .well, at: now) == [
                 .tell(web, process: 10, isReady: true)
             ])
-        #expect(supervisor.kept[web]?.report(at: now).isUnready == false)
+        #expect(supervisor.kept[web]?.statusReport(at: now).isUnready == false)
         // By its health, where the file says so.
         spec.health = Self.check(restarts: false)
         spec.readiness = .healthy
         #expect(
-            supervisor.update(
+            supervisor.updateSpecWithoutRestart(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [])
         #expect(supervisor.dueActions(at: now + .milliseconds(100)) == [.check(web, process: 10)])
@@ -146,7 +146,7 @@ import Workloads
             ])
         spec.readiness = nil
         #expect(
-            supervisor.update(
+            supervisor.updateSpecWithoutRestart(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [
                     .tell(web, process: 10, isReady: true)

@@ -46,7 +46,7 @@ import Workloads
             supervisor.recordStart(InstanceSupervisorTests.web, process: 11, at: now)
         }
         #expect(pauses.prefix(4) == [100, 200, 400, 800] && pauses.suffix(3) == [60_000, 60_000, 60_000])
-        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]).report(at: now)
+        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]).statusReport(at: now)
         #expect(report.restarts == 14 && report.lastEnd == "exit code 1: no" && report.process == 11)
         // A program that has run for a minute no longer counts as crashing at its start.
         now = now + .seconds(60)
@@ -65,25 +65,28 @@ import Workloads
             InstanceSupervisorTests.web, .notStarted("no space"), at: InstanceSupervisorTests.begin)
         #expect(supervisor.nextDeadline == InstanceSupervisorTests.begin + .milliseconds(100))
         #expect(
-            supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin).state
+            supervisor.kept[InstanceSupervisorTests.web]?.statusReport(at: InstanceSupervisorTests.begin)
+                .state
                 == .waiting)
     }
 
     @Test(
         "the restart policy decides by how the program exited",
         arguments: [
-            (WorkloadSpec.RestartPolicy.always, ProcessEnd.exited(code: 0, said: ""), true),
+            (WorkloadSpec.RestartPolicy.always, LauncherExitResult.exited(code: 0, said: ""), true),
             (.onFailure, .exited(code: 0, said: ""), false), (.onFailure, .exited(code: 1, said: ""), true),
             (.onFailure, .killed(signal: 15), false), (.onFailure, .killed(signal: 9), true),
             (.never, .exited(code: 1, said: ""), false), (.always, .unseen, true),
             (.onFailure, .unseen, true),
         ])
-    func policy(_ restart: WorkloadSpec.RestartPolicy, _ end: ProcessEnd, _ startsAgain: Bool) {
+    func policy(_ restart: WorkloadSpec.RestartPolicy, _ end: LauncherExitResult, _ startsAgain: Bool) {
         var supervisor = InstanceSupervisorTests.running(restart)
         _ = supervisor.recordExit(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
         #expect((supervisor.nextDeadline != nil) == startsAgain)
-        let state = supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin)
-            .state
+        let state = supervisor.kept[InstanceSupervisorTests.web]?.statusReport(
+            at: InstanceSupervisorTests.begin
+        )
+        .state
         #expect(state == (startsAgain ? .waiting : .ended))
     }
 
@@ -101,7 +104,7 @@ import Workloads
         #expect(supervisor.dueActions(at: late) == [])
         _ = supervisor.recordExit(InstanceSupervisorTests.web, .killed(signal: 9), at: late)
         #expect(supervisor.nextDeadline == nil)
-        #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: late).state == .stopped)
+        #expect(supervisor.kept[InstanceSupervisorTests.web]?.statusReport(at: late).state == .stopped)
         _ = supervisor.restart(InstanceSupervisorTests.web, at: late)
         #expect(supervisor.dueActions(at: late) == [.start(InstanceSupervisorTests.web)])
     }
@@ -110,7 +113,7 @@ import Workloads
     func changes() {
         var supervisor = InstanceSupervisorTests.running()
         #expect(
-            supervisor.update(
+            supervisor.updateSpecWithoutRestart(
                 InstanceSupervisorTests.web, to: InstanceSupervisorTests.spec(),
                 by: InstanceSupervisorTests.placement,
                 at: InstanceSupervisorTests.begin)
@@ -128,7 +131,7 @@ import Workloads
     @Test("a removed instance is dropped once it has exited, or restarted if it was applied again meanwhile")
     func forgets() {
         var supervisor = InstanceSupervisorTests.running()
-        _ = supervisor.stopAndRemove(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
+        _ = supervisor.stopAndRemoveInstance(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
         var desiredAgain = supervisor
         #expect(
             supervisor.recordExit(
@@ -147,9 +150,10 @@ import Workloads
                 .start(InstanceSupervisorTests.web)
             ])
         #expect(
-            desiredAgain.stopAndRemove(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin) == [
-                .remove(InstanceSupervisorTests.web)
-            ])
+            desiredAgain.stopAndRemoveInstance(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
+                == [
+                    .remove(InstanceSupervisorTests.web)
+                ])
         #expect(desiredAgain.kept.isEmpty)
     }
 
@@ -171,18 +175,18 @@ import Workloads
     func recalls() {
         var supervisor = InstanceSupervisor()
         #expect(
-            supervisor.adopt(
+            supervisor.adoptInstance(
                 InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
                 process: 10,
                 at: InstanceSupervisorTests.begin) == [])
         #expect(supervisor.dueActions(at: InstanceSupervisorTests.begin) == [])
-        let ending = supervisor.adopt(
+        let ending = supervisor.adoptInstance(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: false,
             process: 10,
             at: InstanceSupervisorTests.begin
         )
         #expect(ending == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        _ = supervisor.adopt(
+        _ = supervisor.adoptInstance(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
             process: nil,
             at: InstanceSupervisorTests.begin

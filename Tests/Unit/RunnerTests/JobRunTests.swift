@@ -28,7 +28,7 @@ struct JobRunTests {
         let spec = job(.onFailure) { $0.retries = 2 }
         host.apply(spec)
         for end in [
-            ProcessEnd.notStarted("no image"), .exited(code: 1, said: ""), .exited(code: 1, said: ""),
+            LauncherExitResult.notStarted("no image"), .exited(code: 1, said: ""), .exited(code: 1, said: ""),
         ] {
             host.end(slot, end)
             host.run(for: .seconds(2))
@@ -74,7 +74,7 @@ struct JobRunTests {
     @Test("a service without restart that crashes leaves no record, so that another host may start it")
     func servers() {
         for (end, state) in [
-            (ProcessEnd.killed(signal: 9), RunRecord.State?.none),
+            (LauncherExitResult.killed(signal: 9), JobRunRecord.State?.none),
             (.exited(code: 0, said: ""), .exited(code: 0)),
         ] {
             var supervisor = InstanceSupervisorTests.running(.never)
@@ -109,7 +109,7 @@ struct JobRunTests {
         arguments: 1...200 as ClosedRange<UInt64>)
     func gossip(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        var ledgers = [RunLedger](repeating: RunLedger(), count: 4)
+        var ledgers = [JobRunLedger](repeating: JobRunLedger(), count: 4)
         for index in ledgers.indices { ledgers[index].setCurrentRun(5, of: name) }
         /// The hosts that the record of the start has reached, by whichever way.
         var knowing: Set<Int> = [0]
@@ -118,7 +118,7 @@ struct JobRunTests {
         func tell(_ from: Int, _ to: Int) throws {
             var status = HostStatus(host: "h\(from)", begun: 1)
             status.details.runs = ledgers[from].records
-            ledgers[to].mergeRecords(try HostStatus(canonical: status.encoded()))
+            ledgers[to].mergeRecords(from: try HostStatus(canonical: status.encoded()))
             if knowing.contains(from) { knowing.insert(to) }
         }
         for _ in 0..<20 {
@@ -148,10 +148,11 @@ struct JobRunTests {
         var schedule = Schedule()
         try schedule.parseSetting("@every 60s")
         for (followed, due) in [(wall + .seconds(60), [WorkloadName]()), (wall + .seconds(9_000), [name])] {
-            var timetable = Timetable()
+            var timetable = JobTimetable()
             timetable.setSchedule(schedule, of: name, at: wall) { _, _ in 0 }
-            timetable.skip(name, until: followed, at: wall + .seconds(70)) { _, _ in 0 }
-            #expect(timetable.takeDueWorkloads(at: wall + .seconds(70), but: [name]) { _, _ in 0 }.isEmpty)
+            timetable.skipScheduledRuns(of: name, until: followed, at: wall + .seconds(70)) { _, _ in 0 }
+            #expect(
+                timetable.takeDueWorkloads(at: wall + .seconds(70), excluding: [name]) { _, _ in 0 }.isEmpty)
             #expect(timetable.takeDueWorkloads(at: wall + .seconds(70)) { _, _ in 0 } == due)
         }
     }

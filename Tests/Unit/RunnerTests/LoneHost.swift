@@ -29,7 +29,7 @@ struct LoneHost {
     mutating func apply(_ applied: WorkloadSpec...) {
         for spec in applied {
             specs[spec.workload] = spec
-            var placed = PlacedSpec(
+            var placed = SchedulingSpec(
                 workload: spec.workload, version: spec.versionHash(restartCount: 0), placement: spec.placement
             )
             placed.needs = spec.needs
@@ -48,7 +48,7 @@ struct LoneHost {
         for _ in 0..<4 { settle() }
     }
 
-    mutating func end(_ slot: Slot, _ end: ProcessEnd) {
+    mutating func end(_ slot: Slot, _ end: LauncherExitResult) {
         carryOut(supervisor.recordExit(slot, end, at: now))
         run(for: .milliseconds(0))
     }
@@ -58,18 +58,20 @@ struct LoneHost {
         supervisor.instances(of: spec.workload).filter(\.isRunning).map { $0.spec.configuration[0] }
     }
 
-    func progress(_ spec: WorkloadSpec) -> RolloutProgress { placer.progress(of: spec.workload, in: .host) }
+    func progress(_ spec: WorkloadSpec) -> RolloutProgress {
+        placer.rolloutProgress(of: spec.workload, in: .host)
+    }
 
     private mutating func settle() {
-        for order in placer.decide(
-            supervisor.launchStates(in: .host, at: now).all, HostPlacer.LocalHostState(), at: now)
+        for order in placer.decidePlacement(
+            supervisor.instanceStates(in: .host, at: now).all, HostPlacer.LocalHostState(), at: now)
         {
             switch order {
             case .start(let slot, let epoch, let version):
                 guard let spec = specs[slot.workload] else { continue }
                 let placement = InstanceSupervisor.Placement(.host, epoch: epoch, version: version)
                 carryOut(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
-            case .end(let slot, _): carryOut(supervisor.stopAndRemove(slot, at: now))
+            case .end(let slot, _): carryOut(supervisor.stopAndRemoveInstance(slot, at: now))
             }
         }
         supervisor.held = placer.held

@@ -8,12 +8,12 @@ import Workloads
 @testable import Runner
 
 @Suite struct ManagedFilesTests {
-    let files: ManagedFiles
+    let files: ManagedInstanceFiles
 
     init() {
         let directory = FileManager.default.temporaryDirectory.appending(path: "runner.\(UUID().uuidString)")
             .path(percentEncoded: false)
-        files = ManagedFiles(
+        files = ManagedInstanceFiles(
             paths: MeshPaths(runtime: directory, state: directory, config: directory, cache: directory))
     }
 
@@ -38,18 +38,18 @@ import Workloads
         try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
         try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
         var errorOutput: [String] = []
-        let loaded = files.load { errorOutput.append($0) }
+        let loaded = files.loadInstances { errorOutput.append($0) }
         #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
         #expect(loaded[0].placement == InstanceSupervisorTests.placement)
         let placement = InstanceSupervisor.Placement(.domain, epoch: 3, version: .max)
         try files.forInstance(4).save(spec, isWanted: true, by: placement)
-        let second = try #require(files.load { _ in }.first { $0.number == 4 })
+        let second = try #require(files.loadInstances { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
         files.forInstance(4).remove(spec.workload)
         #expect(errorOutput.count == 1 && errorOutput[0].contains("default/broken"))
         #expect(FileBytes.read(files.configurationPath(spec.workload), limit: 10, followsLink: false) == [1])
         files.remove(spec.workload)
-        #expect(files.load { _ in }.isEmpty)
+        #expect(files.loadInstances { _ in }.isEmpty)
     }
 
     @Test("a stop is saved in place, so that it needs no free disk space")
@@ -65,9 +65,9 @@ import Workloads
         let before = inode()
         try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
         #expect(inode() == before && before != 0)
-        #expect(files.load { _ in }.first?.isWanted == false)
+        #expect(files.loadInstances { _ in }.first?.isWanted == false)
         try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
-        #expect(files.load { _ in }.first?.isWanted == true)
+        #expect(files.loadInstances { _ in }.first?.isWanted == true)
     }
 
     @Test("a volume was last in use when its program began or ended, or when its directory was filled since")
@@ -91,14 +91,14 @@ import Workloads
         defer { finish() }
         let name = InstanceSupervisorTests.name
         try files.save(InstanceSupervisorTests.spec(), isWanted: true, by: InstanceSupervisorTests.placement)
-        #expect(files.storedExit(of: name) == nil)
+        #expect(files.storedExitStatus(of: name) == nil)
         files.recordExitStatus(3 << 8, of: name)
-        #expect(files.storedExit(of: name) == .exited(code: 3, said: ""))
+        #expect(files.storedExitStatus(of: name) == .exited(code: 3, said: ""))
         files.recordExitStatus(nil, of: name)
-        #expect(files.storedExit(of: name) == nil)
-        try withRunnerFailure(
+        #expect(files.storedExitStatus(of: name) == nil)
+        try mappingFileErrorToRunnerFailure(
             FileBytes.replace(files.directory(name) + "/end", with: Array("0 of-another-boot".utf8)))
-        #expect(files.storedExit(of: name) == nil)
+        #expect(files.storedExitStatus(of: name) == nil)
     }
 
     @Test("a launch is known by its record as long as it runs, and no other process by it")
@@ -106,13 +106,13 @@ import Workloads
         defer { finish() }
         try makePrivateDirectory(files.paths.state)
         let path = files.paths.state + "/launch"
-        let record = try #require(LaunchRecord(of: getpid()))
+        let record = try #require(LauncherProcessRecord(of: getpid()))
         #expect(record.write(to: path))
-        #expect(LaunchRecord.running(by: path) == record)
+        #expect(LauncherProcessRecord.readIfProcessIsRunning(at: path) == record)
         let text = try String(contentsOfFile: path, encoding: .utf8)
         try text.replacingOccurrences(of: "\(getpid()) ", with: "1 ").write(
             toFile: path, atomically: true, encoding: .utf8)
-        #expect(LaunchRecord.running(by: path) == nil)
+        #expect(LauncherProcessRecord.readIfProcessIsRunning(at: path) == nil)
     }
 
     @Test("messages are read as they were written")
@@ -149,7 +149,7 @@ import Workloads
             RunnerAnswer.placed(list), .placed(PlacedWorkloadList()), .revision(7),
             RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
             .order([1]),
-            .hosts([PlacedHost(hostStatus: [1], isAlive: true)]),
+            .hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: true)]),
             .tell(key: "beat", value: [5]),
         ] {
             #expect(try RunnerAnswer(canonical: answer.encoded()) == answer)

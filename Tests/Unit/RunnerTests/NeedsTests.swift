@@ -62,9 +62,10 @@ import Workloads
     @Test(
         "a completed dependency needs exit code 0, and any other exit is reported as stuck",
         arguments: [
-            ProcessEnd.exited(code: 3, said: "no table"), .killed(signal: 15), .exited(code: 0, said: ""),
+            LauncherExitResult.exited(code: 3, said: "no table"), .killed(signal: 15),
+            .exited(code: 0, said: ""),
         ])
-    func completed(_ end: ProcessEnd) throws {
+    func completed(_ end: LauncherExitResult) throws {
         var host = LoneHost()
         var migration = try LoneHost.spec("migrate")
         let web = try LoneHost.spec("web", needs: ["migrate:completed"])
@@ -103,7 +104,7 @@ import Workloads
         job.restart = .onFailure
         let placement = InstanceSupervisor.Placement(
             .host, epoch: 1, version: job.versionHash(restartCount: 0))
-        _ = host.supervisor.adopt(
+        _ = host.supervisor.adoptInstance(
             job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
         host.apply(job)
         host.run(for: .seconds(1))

@@ -53,7 +53,7 @@ import Workloads
         )
         #expect(
             supervisor.recordCheckResult(Self.web, process: 10, of: .healthOf("page"), .well, at: now) == [])
-        #expect(supervisor.kept[Self.web]?.report(at: now).health?.state == .healthy)
+        #expect(supervisor.kept[Self.web]?.statusReport(at: now).health?.state == .healthy)
         _ = supervisor.dueActions(at: now + .seconds(1))
         let later = now + .seconds(1)
         #expect(
@@ -65,7 +65,7 @@ import Workloads
             supervisor.recordCheckResult(
                 Self.web, process: 10, of: .readinessOf("queue"), .ill("full"), at: later + .seconds(1))
                 == tell(false))
-        #expect(supervisor.kept[Self.web]?.report(at: later).health?.reason == "queue: full")
+        #expect(supervisor.kept[Self.web]?.statusReport(at: later).health?.reason == "queue: full")
     }
 
     @Test("an unhealthy program is stopped without the others, and gets a new start period")
@@ -85,6 +85,6 @@ import Workloads
         }
         #expect(ends == [.end(Self.web, process: 10, program: "page")])
         #expect(supervisor.kept[Self.web]?.phase == .running(process: 10, since: Self.begin))
-        #expect(supervisor.kept[Self.web]?.report(at: now).health?.state == .starting)
+        #expect(supervisor.kept[Self.web]?.statusReport(at: now).health?.state == .starting)
     }
 }

@@ -7,8 +7,8 @@ import Testing
     private static let property: Mutations.Property = (
         "redis-replies",
         { bytes in
-            var whole = RedisReplies()
-            whole.add(bytes[...])
+            var whole = RedisReplyParser()
+            whole.appendInput(bytes[...])
             var count = 0
             while let reply = try? whole.next() {
                 count += reply == .none ? 0 : 1

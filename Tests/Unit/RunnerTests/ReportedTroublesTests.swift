@@ -15,13 +15,13 @@ import Testing
         ])
     func delays(_ kind: AlertCondition.Kind, _ seconds: UInt64) {
         let trouble = [AlertCondition(kind, "shop/db", on: "a", "")]
-        var reported = ReportedTroubles()
-        #expect(reported.persistentTroubles(trouble, known: [], at: at(0)) == [])
-        #expect(reported.persistentTroubles([], known: [], at: at(1)) == [])
-        #expect(reported.persistentTroubles(trouble, known: [], at: at(2)) == [])
-        #expect(reported.persistentTroubles(trouble, known: [], at: at(1 + seconds)) == [])
-        #expect(reported.persistentTroubles(trouble, known: [], at: at(2 + seconds)) == trouble)
-        var next = ReportedTroubles()
-        #expect(next.persistentTroubles(trouble, known: trouble, at: at(0)) == trouble)
+        var reported = AgentAlertDebouncer()
+        #expect(reported.persistentConditions(trouble, known: [], at: at(0)) == [])
+        #expect(reported.persistentConditions([], known: [], at: at(1)) == [])
+        #expect(reported.persistentConditions(trouble, known: [], at: at(2)) == [])
+        #expect(reported.persistentConditions(trouble, known: [], at: at(1 + seconds)) == [])
+        #expect(reported.persistentConditions(trouble, known: [], at: at(2 + seconds)) == trouble)
+        var next = AgentAlertDebouncer()
+        #expect(next.persistentConditions(trouble, known: trouble, at: at(0)) == trouble)
     }
 }

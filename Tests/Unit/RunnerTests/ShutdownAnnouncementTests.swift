@@ -11,8 +11,8 @@ struct ShutdownAnnouncementTests {
         func time(_ second: UInt64) -> MonotonicTime { MonotonicTime(nanoseconds: second * 1_000_000_000) }
         var announcement = ShutdownAnnouncement(at: time(0))
         return (0...20).first { second in
-            announcement.advance(
-                isWritten: second >= writtenFrom, isAlone: second >= aloneFrom,
+            announcement.updateAndCheckComplete(
+                isStatusWritten: second >= writtenFrom, areOtherHostsDown: second >= aloneFrom,
                 lastHeartbeat: heartbeats.last { $0 <= second }.map(time), at: time(second))
         }
     }

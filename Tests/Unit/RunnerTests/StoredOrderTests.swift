@@ -18,7 +18,7 @@ import Workloads
     private func give(_ subject: PlacementOrder.Subject, _ placing: PlacementContext, at second: Int64) throws
     {
         let order = PlacementOrder(domain: nil, issuedAt: WallTime(seconds: second), subject: subject)
-        try placing.accept(order.encodedUnsigned(), at: InstanceSupervisorTests.begin)
+        try placing.acceptOrder(order.encodedUnsigned(), at: InstanceSupervisorTests.begin)
     }
 
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
@@ -30,7 +30,7 @@ import Workloads
         let placing = PlacementContext(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
         try give(.run(second, isStopped: false, turn: 0), placing, at: 2)
-        let file = paths.orderFile(PlacementOrder.key(of: name), .host)
+        let file = paths.orderFile(PlacementOrder.storeKey(of: name), .host)
         func inode() throws -> Int? {
             try FileManager.default.attributesOfItem(atPath: file)[.systemFileNumber] as? Int
         }

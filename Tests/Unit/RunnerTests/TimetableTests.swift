@@ -21,7 +21,7 @@ import Workloads
     func follows() throws {
         let name = InstanceSupervisorTests.name
         let schedule = try TimetableTests.spec(.forbid).schedule
-        var table = Timetable()
+        var table = JobTimetable()
         table.setSchedule(schedule, of: name, at: WallTime(seconds: 100), TimetableTests.utc)
         #expect(table.next == WallTime(seconds: 3_600))
         #expect(table.takeDueWorkloads(at: WallTime(seconds: 3_599), TimetableTests.utc) == [])
@@ -35,7 +35,7 @@ import Workloads
         #expect(table.takeDueWorkloads(at: WallTime(seconds: 9_000), TimetableTests.utc) == [])
         #expect(table.next == WallTime(seconds: 10_800))
 
-        var later = Timetable()
+        var later = JobTimetable()
         later.setSchedule(
             schedule, of: name, last: WallTime(seconds: 3_600), at: WallTime(seconds: 90_000),
             TimetableTests.utc)

@@ -14,7 +14,7 @@ struct TroubleTests {
     func crashLoop(runsFor seconds: UInt64) throws {
         let spec = try LoneHost.spec("web")
         var (supervisor, troubles, now, slot) = (
-            InstanceSupervisor(), ServiceTroubles(), InstanceSupervisorTests.begin, Slot(spec.workload)
+            InstanceSupervisor(), ServiceAlertTracker(), InstanceSupervisorTests.begin, Slot(spec.workload)
         )
         _ = supervisor.ensureRunning(
             spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
@@ -26,14 +26,14 @@ struct TroubleTests {
         for round in 0..<5 {
             supervisor.recordStart(slot, process: 7, at: now)
             pass(seconds)
-            #expect(troubles.troubles(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
+            #expect(troubles.alertConditions(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
             troubles.recordExit(try #require(supervisor.kept[slot]), .killed(signal: 11), "ended", at: now)
             _ = supervisor.recordExit(slot, .killed(signal: 11), at: now)
             pass(60)
         }
         supervisor.recordStart(slot, process: 7, at: now)
         pass(max(6, seconds * 2))
-        #expect(troubles.troubles(on: "a").isEmpty)
+        #expect(troubles.alertConditions(on: "a").isEmpty)
     }
 
     @Test("a backup is late an hour after its time, or once it has failed")

@@ -6,15 +6,15 @@ import Testing
 
 @Suite("Watchers of the runner")
 struct WatchersTests {
-    private var watchers = Watchers<String>()
+    private var watchers = StateWatcherRegistry<String>()
 
     private mutating func ask(_ connection: UInt64, after revision: UInt64) -> Bool {
-        watchers.add(connection, after: revision)
+        watchers.addWatcher(connection, knownRevision: revision)
     }
 
     /// The connections that are answered at each of these states.
     private mutating func answered(at states: String...) -> [[UInt64]] {
-        states.map { state in watchers.update { state } }
+        states.map { state in watchers.updateAndTakeDueWatchers { state } }
     }
 
     @Test("a first request is answered at once, and the next one at a change, once")
@@ -41,8 +41,8 @@ struct WatchersTests {
         #expect(ask(7, after: 0))
         #expect(answered(at: "a") == [[7]])
         let known = watchers.revision
-        watchers.remove(7)
-        _ = watchers.update {
+        watchers.removeWatcher(7)
+        _ = watchers.updateAndTakeDueWatchers {
             Issue.record("the state was computed")
             return "b"
         }
@@ -56,7 +56,7 @@ struct WatchersTests {
         for connection in 1...maximum { #expect(ask(connection, after: 0)) }
         #expect(!ask(maximum + 1, after: 0))
         #expect(ask(1, after: 0))
-        watchers.remove(1)
+        watchers.removeWatcher(1)
         #expect(ask(maximum + 1, after: 0))
         #expect(answered(at: "a") == [Array(2...maximum + 1)])
     }

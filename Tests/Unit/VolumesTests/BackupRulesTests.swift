@@ -6,8 +6,9 @@ import Workloads
 
 @Suite("The newest backup, and the expired ones")
 struct BackupRulesTests {
-    private func lineages(_ id: UInt64, _ epoch: UInt64) -> [String: Lineage] {
-        id == 0 ? [:] : ["p/data": Lineage(id: id, point: VolumePoint(epoch: epoch, number: 1, nonce: 1))]
+    private func lineages(_ id: UInt64, _ epoch: UInt64) -> [String: VolumeLineage] {
+        id == 0
+            ? [:] : ["p/data": VolumeLineage(id: id, point: VolumeVersion(epoch: epoch, number: 1, nonce: 1))]
     }
 
     /// A backup for each id and epoch, named by its position. The id 0 stands for 0.2.0, which writes no tag.

@@ -49,7 +49,7 @@ struct HomeChangeTests {
     func restoredAtFormerHome() throws {
         var local = VolumeController.LocalState()
         local.records = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
-        local.lineages = ["shop/data": LineageRecord(adopting: nil, over: 2, nonce: 7)]
+        local.lineages = ["shop/data": VolumeLineageRecord(adopting: nil, over: 2, nonce: 7)]
         for (epoch, former) in [(2, []), (3, ["shop/data"])] as [(UInt64, [String])] {
             let group = VolumeGroup(members: [
                 .init(spec: try spec(home: "a", epoch: epoch), isStopped: true, turn: 0)
@@ -81,7 +81,7 @@ struct HomeChangeTests {
             as [(UInt64, Bool, String?)]
         {
             var home = host("a", [1, 1]).hostStatus
-            let restored = LineageRecord(adopting: nil, over: over, nonce: 7)
+            let restored = VolumeLineageRecord(adopting: nil, over: over, nonce: 7)
             home.volumes = ["shop/data", "shop/log"]
             home.details.lineages = ["shop/data": restored, "shop/log": restored]
             let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]
@@ -99,7 +99,7 @@ struct HomeChangeTests {
         copy.time = UInt64(moment + lead)
         copy.sourceClock = copy.time + 2_000
         copy.ownClock = UInt64(moment + 2_000)
-        copy.takeover = copy.takeover(at: UInt64(moment + 42_000))
+        copy.takeover = copy.makeTakeoverRecord(at: UInt64(moment + 42_000))
         #expect(copy.takeover?.copyAge == 42_000)
         #expect(try VolumeRecord(copy.item) == copy)
     }

@@ -30,21 +30,21 @@ struct RivalHomesTests {
     }
 
     /// A backup that was restored, and has been in use in that epoch.
-    private func restored(id: UInt64, epoch: UInt64 = 1) -> LineageRecord {
-        var record = LineageRecord()
-        record.lineage = Lineage(id: id, point: VolumePoint(epoch: epoch, number: 1, nonce: id))
+    private func restored(id: UInt64, epoch: UInt64 = 1) -> VolumeLineageRecord {
+        var record = VolumeLineageRecord()
+        record.lineage = VolumeLineage(id: id, point: VolumeVersion(epoch: epoch, number: 1, nonce: id))
         (record.isMade, record.wasChosen) = (true, true)
         return record
     }
 
     private func host(
         _ name: String, epoch: UInt64 = 1, volumes: [String] = volumes, isAlive: Bool = true,
-        _ change: (String, inout LineageRecord) -> Void = { _, _ in }
+        _ change: (String, inout VolumeLineageRecord) -> Void = { _, _ in }
     ) -> ViewedHost {
         var status = HostStatus(host: name, begun: 1)
         (status.volumes, status.details.lineages) = (Set(volumes), [:])
         for volume in volumes {
-            var record: LineageRecord = restored(id: UInt64(Array(name.utf8)[0]), epoch: epoch)
+            var record: VolumeLineageRecord = restored(id: UInt64(Array(name.utf8)[0]), epoch: epoch)
             change(volume, &record)
             status.details.lineages?[volume] = record
             if record.chosenOver == nil {
@@ -54,8 +54,8 @@ struct RivalHomesTests {
         return ViewedHost(hostStatus: status, isAlive: isAlive)
     }
 
-    private func leaveUnused(_ volume: String, _ record: inout LineageRecord) {
-        if volume == "shop/files" { record = LineageRecord(adopting: nil, over: 0, nonce: 7) }
+    private func leaveUnused(_ volume: String, _ record: inout VolumeLineageRecord) {
+        if volume == "shop/files" { record = VolumeLineageRecord(adopting: nil, over: 0, nonce: 7) }
     }
 
     /// The jobs that the agent of `own` runs once every turn has come, apart from those of a home.
@@ -154,7 +154,8 @@ struct RivalHomesTests {
         "the home starts beside its rival's copy, but not beside a later epoch or a copy of its own later writes"
     )
     func gate() {
-        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> LineageRecord.StartBlocker
+        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> VolumeLineageRecord
+            .StartBlocker
             .Reason?
         {
             var copy = VolumeRecord(volumes: ["shop/data"], epoch: epoch)

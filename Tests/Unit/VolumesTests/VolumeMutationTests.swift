@@ -87,11 +87,11 @@ import Workloads
         (
             "volume-lineage",
             { bytes in
-                _ = try? VolumeMarker(canonical: bytes)
-                _ = try? VolumeExamination(canonical: bytes)
+                _ = try? VolumeIdentityMarker(canonical: bytes)
+                _ = try? VolumeCheckRequest(canonical: bytes)
                 guard let item = try? CBOR(canonical: bytes) else { return }
-                if let record = try? LineageRecord(item) {
-                    precondition((try? LineageRecord(record.item)) == record)
+                if let record = try? VolumeLineageRecord(item) {
+                    precondition((try? VolumeLineageRecord(record.item)) == record)
                 }
                 guard let mount = try? Mount(item) else { return }
                 precondition(
@@ -120,9 +120,9 @@ import Workloads
             .offerFiles(digest: "0", workloads: ["shop/web"]), .useAside("shop/data@a"),
             .edits(volume: "shop/data", workload: "shop/db", [1]),
         ]
-        var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))
-        lineage.recordOffer(lineage.point, to: "b")
-        var record = LineageRecord()
+        var lineage = VolumeLineage(id: 1, point: VolumeVersion(epoch: 2, number: 3, nonce: 4))
+        lineage.recordOfferedVersion(lineage.point, to: "b")
+        var record = VolumeLineageRecord()
         record.lineage = lineage
         record.hold = .init(.behind, host: "b")
         var mount = Mount(.path("/srv/data"), at: "/data")

@@ -327,7 +327,9 @@ extension ConfigurationCompiler {
         problems.append(
             ConfigurationProblem(
                 line: value.line, "\(key.name) must be a list, but has no value",
-                fix: "write \(key.name): [\(YAMLText.scalar(key.example))], or \(key.name): [] for none"))
+                fix:
+                    "write \(key.name): [\(ConfigYAMLWriter.scalarText(key.example))], or \(key.name): [] for none"
+            ))
         return []
     }
 
@@ -360,7 +362,7 @@ extension ConfigurationCompiler {
 
     private mutating func command(_ value: YAMLValue, _ key: String) -> [String] {
         if case .text(let text, _) = value.content, !value.isNull {
-            let words = Spelling.words(text).map(YAMLText.scalar)
+            let words = Spelling.words(text).map(ConfigYAMLWriter.scalarText)
             problems.append(
                 ConfigurationProblem(
                     line: value.line, "\(key) must be a list, not the string \"\(text.prefix(80))\"",

@@ -33,7 +33,7 @@ enum ShellSyntaxDetector {
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
         var notes: [ConfigurationProblem] = []
         if first.word.contains(" "), command.count == 1 {
-            let words = Spelling.words(first.word).map(YAMLText.scalar).joined(separator: ", ")
+            let words = Spelling.words(first.word).map(ConfigYAMLWriter.scalarText).joined(separator: ", ")
             notes.append(
                 ConfigurationProblem(
                     line: first.line,

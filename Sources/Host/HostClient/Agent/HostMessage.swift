@@ -35,7 +35,7 @@ package enum HostMessage: Equatable {
     case hold(volume: String, orders: [[UInt8]])
     /// Asks a host to delete its copy. If the home host's `lineages` are given, the copy is deleted only if it is an ancestor of
     /// the home host's data. Otherwise the copy is set aside.
-    case drop(volume: String, lineages: [String: Lineage] = [:])
+    case drop(volume: String, lineages: [String: VolumeLineage] = [:])
     /// Requests the host's records of volumes and copies. The response is `bytes` with an encoded `HostStatus`.
     case inventory
     /// Asks which of these paths exist. The response is `bytes` with a 1 or a 0 for each path.
@@ -158,7 +158,7 @@ package enum HostMessage: Equatable {
         case 3: self = try .prepare(volume: fields.text(0))
         case 4: self = try .adopt(volume: fields.text(0), time: fields.unsigned(1), isLoss: fields.isTrue(2))
         case 80: self = try .hold(volume: fields.text(0), orders: fields.array(1).compactMap(\.asBytes))
-        case 5: self = try .drop(volume: fields.text(0), lineages: [String: Lineage](fields, 1))
+        case 5: self = try .drop(volume: fields.text(0), lineages: [String: VolumeLineage](fields, 1))
         case 6: self = .inventory
         case 9: self = try .findPaths(fields.texts(0))
         case 7: self = try .accept(volume: fields.text(0), fields.enumCase(1))

@@ -13,7 +13,7 @@ package enum HostMembership {
     package static func dismissal(_ paths: MeshPaths) -> HostExclusionReason? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         if OriginalHost.restoration(in: paths.replacedFile, of: issuer.signingKey) != nil { return .replaced }
-        let trust = OrderTrust(bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
+        let trust = OrderVerifier(bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }

@@ -38,7 +38,8 @@ package enum ImageHost {
             .init(from: IdentityPattern(namespace: .exactly("mesh"), name: .exactly("image-pull")), ports: [])
         ]
         var spec = WorkloadSpec(
-            workload: name, configuration: Array(YAMLText.configFileText(configuration).utf8), source: "mesh",
+            workload: name, configuration: Array(ConfigYAMLWriter.configFileText(configuration).utf8),
+            source: "mesh",
             directory: "/")
         spec.keepsLog = true
         _ = try? runner.ask(.keep(spec.encoded(), restarts: false))

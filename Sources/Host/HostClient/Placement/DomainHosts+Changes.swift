@@ -43,7 +43,7 @@ extension DomainHosts {
         // A local host order omits the host's name, so that it survives a rename of the host.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = StoredOrders.order(
-            PlacementOrder.key(ofHost: subjectName), scope, in: runner.paths)
+            PlacementOrder.storeKey(ofHost: subjectName), scope, in: runner.paths)
         let view: VolumeView = try volumeView()
         guard keyID != nil || last?.hostKeyID == nil || view.status(of: name) != nil else {
             throw CommandError("\(name) was removed from the domain", fix: "see mesh hosts")

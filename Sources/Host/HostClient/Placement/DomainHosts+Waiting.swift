@@ -41,7 +41,8 @@ extension DomainHosts {
             let view = try placerSnapshot()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try supersededOutcome(name, version) }
-            let progress = view.progress(of: name, in: scope, isChange: isChange, awaitsHealth: awaitsHealth)
+            let progress = view.rolloutProgress(
+                of: name, in: scope, requiresStableInstance: isChange, awaitsHealth: awaitsHealth)
             if progress.state == .done {
                 return try outcome(of: name, running: progress.running, view, &retirement, deadline: deadline)
             }
@@ -67,13 +68,15 @@ extension DomainHosts {
             {
                 return failure
             }
-            if isChange, duration > Limits.trialDuration.milliseconds, !view.hasProvedNewestVersion(name) {
+            if isChange, duration > Limits.trialDuration.milliseconds, !view.isNewestVersionProvenStable(name)
+            {
                 return .failed(
                     "was not ready within 10 min of the update",
                     fix: "see mesh ps, or mesh rollback \(name)")
             }
             if duration > Limits.trialDuration.milliseconds, waitReason == nil, scope == .host,
-                !view.newestInstances(of: name).contains(where: { $0.claim.flags.contains(.started) })
+                !view.instancesOfNewestVersion(of: name).contains(where: { $0.claim.flags.contains(.started) }
+                )
             {
                 return .failed("has not started within 10 min", fix: "see mesh ps, and mesh logs \(name)")
             }
@@ -92,7 +95,7 @@ extension DomainHosts {
     private func launchedInstances(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError)
         -> [PlacedInstance]?
     {
-        let found: [PlacedInstance] = view.newestInstances(of: name)
+        let found: [PlacedInstance] = view.instancesOfNewestVersion(of: name)
         for instance in found where instance.claim.flags.isDisjoint(with: [.settled, .failed]) {
             guard instance.claim.flags.contains(.ended) else { return nil }
             let others: [InstanceStatus]? = try allHosts().first { $0.hostStatus.host == instance.host }?
@@ -117,9 +120,9 @@ extension DomainHosts {
         var failure: String?
         try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let view: HostPlacer = try placerSnapshot()
-            guard !view.isMet(need, byNewest: true) else { return true }
-            let reason: WaitReason = .need(need, view.state(of: need, in: scope))
-            let hasFailed: Bool = view.newestInstances(of: need.workload).contains {
+            guard !view.isDependencyMet(need, newestVersionOnly: true) else { return true }
+            let reason: WaitReason = .need(need, view.dependencyState(of: need, in: scope))
+            let hasFailed: Bool = view.instancesOfNewestVersion(of: need.workload).contains {
                 $0.claim.flags.contains(.failed)
             }
             if reason.isStuck || hasFailed { failure = try wording(of: reason) }
@@ -149,7 +152,7 @@ extension DomainHosts {
 
     /// Returns a failure that explains why the order of this version is no longer current.
     private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
-        var found: (host: String, setback: DeploymentSetback)?
+        var found: (host: String, setback: OrderProblemReport)?
         // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
@@ -201,7 +204,7 @@ extension DomainHosts {
         hasSettled: Bool
     ) throws(CommandError) -> Outcome? {
         let fix = scope == .host ? "see mesh ps and the workload's output" : "see mesh why \(name)"
-        let answers = view.hostResponses(to: name)
+        let answers = view.placementReports(for: name)
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
         case .failed(let instance):
@@ -253,7 +256,7 @@ extension DomainHosts {
         else {
             return waitReason
         }
-        return .need(need, try domain.placerSnapshot().state(of: need, in: .domain))
+        return .need(need, try domain.placerSnapshot().dependencyState(of: need, in: .domain))
     }
 }
 

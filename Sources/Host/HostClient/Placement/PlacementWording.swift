@@ -36,7 +36,7 @@ extension HostPlacementReport {
     }
 }
 
-extension HostPressure {
+extension HostResourcePressure {
     var wording: String {
         let state =
             cause == .disk
@@ -46,7 +46,7 @@ extension HostPressure {
     }
 }
 
-extension HostPlacementReport.Obstacle {
+extension HostPlacementReport.ExclusionReason {
     fileprivate var wording: String {
         switch self {
         case .duty(let duty): "it is \(duty.rawValue)"
@@ -57,7 +57,7 @@ extension HostPlacementReport.Obstacle {
     }
 }
 
-extension BudgetWait {
+extension DisruptionBudgetWait {
     package var wording: String { "\(slot) waits there: \(reason)" }
 
     fileprivate var reason: String {
@@ -68,7 +68,7 @@ extension BudgetWait {
     }
 }
 
-extension DeploymentSetback {
+extension OrderProblemReport {
     /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.
@@ -102,7 +102,7 @@ extension DomainHosts {
         if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
             wait = ", and waits " + (try wording(of: try resolved(waitReason)))
         }
-        return view.hostResponses(to: name).map { answer in
+        return view.placementReports(for: name).map { answer in
             HostExplanation(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
         }
     }

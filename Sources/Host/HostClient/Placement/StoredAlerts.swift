@@ -83,7 +83,7 @@ package struct StoredAlerts {
             scopes.flatMap { (try? $0.placedWorkloads().works.map(\.workload)) ?? [] }
             + scopes.flatMap { (try? $0.allHosts().flatMap(\.hostStatus.details.own)) ?? [] }
         return settings.receivers.flatMap { receiver in
-            receiver.names.filter { filter in !names.contains { AlertReceiver.filter(filter, matches: $0) } }
+            receiver.names.filter { filter in !names.contains { AlertReceiver.pattern(filter, matches: $0) } }
                 .map {
                     .bad(
                         "alerts", "\(receiver.label): for: \($0) matches no workload",

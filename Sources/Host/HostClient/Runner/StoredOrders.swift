@@ -16,13 +16,14 @@ package enum StoredOrders {
 
     /// Returns the workload's spec from its local order, else from the domain's order, else from its first instance on this host.
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        OrderScope.allCases.lazy.compactMap { order(PlacementOrder.key(of: name), $0, in: paths)?.spec }.first
+        OrderScope.allCases.lazy.compactMap { order(PlacementOrder.storeKey(of: name), $0, in: paths)?.spec }
+            .first
             ?? WorkloadSpec.stored(name, in: paths)
     }
 
     /// Whether this host's operator key signed the domain's order for the workload.
     package static func isSignedHere(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
-        let file = paths.orderFile(PlacementOrder.key(of: name), .domain)
+        let file = paths.orderFile(PlacementOrder.storeKey(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
             let key = try? OperatorKey.loadOrCreate(paths)
         else { return false }
@@ -37,7 +38,7 @@ package enum StoredOrders {
     /// Returns the specs of the current orders, of their previous orders, and of each workload's first instance on this host.
     package static func currentAndPreviousSpecs(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
-            let key = PlacementOrder.key(of: name)
+            let key = PlacementOrder.storeKey(of: name)
             let specs = OrderScope.allCases.flatMap { scope in
                 [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.spec }
             }

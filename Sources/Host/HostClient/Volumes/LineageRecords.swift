@@ -1,4 +1,4 @@
-// Reads and writes this host's `LineageRecord` files, which the runner reports to the other hosts.
+// Reads and writes this host's `VolumeLineageRecord` files, which the runner reports to the other hosts.
 
 import Glibc
 import HostSupport
@@ -12,8 +12,8 @@ package struct LineageRecords {
 
     package init(paths: MeshPaths) { self.paths = paths }
 
-    package var all: [String: LineageRecord] {
-        var records: [String: LineageRecord] = [:]
+    package var all: [String: VolumeLineageRecord] {
+        var records: [String: VolumeLineageRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
             for name in FileBytes.entryNames(inDirectory: file(namespace)) where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
@@ -25,13 +25,13 @@ package struct LineageRecords {
     /// Returns a volume's record.
     ///
     /// - Parameter volume: the name as `NAMESPACE/NAME`.
-    package func record(of volume: String) -> LineageRecord? {
-        FileBytes.read(file(volume)).flatMap { try? LineageRecord(try CBOR(canonical: $0)) }
+    package func record(of volume: String) -> VolumeLineageRecord? {
+        FileBytes.read(file(volume)).flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
     }
 
     /// Returns the lineages of those `volumes` that aren't blocked.
-    package func lineages(of volumes: [String]) -> [String: Lineage] {
-        var lineages: [String: Lineage] = [:]
+    package func lineages(of volumes: [String]) -> [String: VolumeLineage] {
+        var lineages: [String: VolumeLineage] = [:]
         for volume in volumes {
             if let record = record(of: volume), record.hold == nil { lineages[volume] = record.lineage }
         }
@@ -49,7 +49,7 @@ package struct LineageRecords {
     }
 
     /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
-    package func write(_ record: LineageRecord, of volume: String) throws(CommandError) {
+    package func write(_ record: VolumeLineageRecord, of volume: String) throws(CommandError) {
         let path: String = file(volume)
         let bytes: [UInt8] = record.item.encoded()
         let directory: String = FilePath.directory(of: path)

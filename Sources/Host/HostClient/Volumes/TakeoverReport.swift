@@ -59,7 +59,7 @@ package struct TakeoverReport {
             text =
                 "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
         } else if let host = others.map(\.hostStatus).first(where: {
-            !$0.details.copies(of: group.volumes).isEmpty
+            !$0.details.volumeCopies(containing: group.volumes).isEmpty
         }),
             let obstacle = group.startFailureReason(on: host)
         {
@@ -106,7 +106,7 @@ package struct TakeoverReport {
     }
 }
 
-extension VolumeRecord.TakeoverNote {
+extension VolumeRecord.TakeoverRecord {
     /// Describes the takeover for users.
     ///
     /// - Parameter host: the host that has the volume now.

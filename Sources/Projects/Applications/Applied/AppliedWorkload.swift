@@ -76,9 +76,9 @@ extension AppliedWorkload {
         self.hasInstanceAddresses = hasInstanceAddresses
     }
 
-    /// Returns the spec with its config embedded, as stored in a deployment order. See `WorkloadSpec.embedding(_:continuing:)`.
+    /// Returns the spec with its config embedded, as stored in a deployment order. See `WorkloadSpec.embedding(_:runningSpec:)`.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
-        spec.embedding(configuration, continuing: former)
+        spec.embedding(configuration, runningSpec: former)
     }
 
 }

@@ -11,7 +11,7 @@ import Primitives
 import Workloads
 
 package enum AlertsFile {
-    private static let forms = AlertReceiver.Form.allCases.map(\.rawValue)
+    private static let forms = AlertReceiver.ServiceKind.allCases.map(\.rawValue)
     private static let mailKeys = ["server", "from", "user", "password", "tls"]
     private static let hookKeys = ["token", "user", "password"]
     private static let example =
@@ -80,7 +80,7 @@ package enum AlertsFile {
         -> AlertReceiver
     {
         guard case .mapping(let pairs) = item.content else { return try webhookReceiver(nil, item, reader) }
-        let named = pairs.compactMap { $0.key.text.flatMap(AlertReceiver.Form.init) }
+        let named = pairs.compactMap { $0.key.text.flatMap(AlertReceiver.ServiceKind.init) }
         let own = named.isEmpty ? mailKeys + ["token"] : named == [.mail] ? mailKeys : hookKeys
         let values = try ConfigurationCompiler.uniqueKeys(
             pairs, known: forms + own + ["only", "for"], what: "this receiver")
@@ -142,10 +142,10 @@ package enum AlertsFile {
     ///
     /// - Parameter form: the receiver's type, or nil for a bare URL, whose host name determines the type.
     private static func webhookReceiver(
-        _ form: AlertReceiver.Form?, _ value: YAMLValue, _ reader: Reader
+        _ form: AlertReceiver.ServiceKind?, _ value: YAMLValue, _ reader: Reader
     ) throws(ConfigurationProblem) -> AlertReceiver {
         let address = try reader.address(value, "the address", schemes: ["https", "http"])
-        let known: [String: AlertReceiver.Form] = [
+        let known: [String: AlertReceiver.ServiceKind] = [
             "ntfy.sh": .ntfy, "hooks.slack.com": .slack, "discord.com": .discord, "discordapp.com": .discord,
         ]
         let usual = known[AlertReceiver(.hook, address).server.lowercased()]

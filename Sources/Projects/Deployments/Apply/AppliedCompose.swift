@@ -102,7 +102,7 @@ package struct AppliedCompose {
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
         let standing = StoredOrders.order(
-            PlacementOrder.key(of: workload.configuration.workload), .domain, in: paths)?.spec
+            PlacementOrder.storeKey(of: workload.configuration.workload), .domain, in: paths)?.spec
         let targets: [String] = workload.configuration.images.flatMap(\.volumes).filter {
             $0.source == .path(path)
         }.map(\.target)
@@ -178,7 +178,7 @@ package struct AppliedCompose {
             else { continue }
             // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
             // directory on another host.
-            let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
+            let isOwn = StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec == nil
             // A project received from another machine is expected to be in a different directory here than where it was first applied.
             if let received, !isOwn || !hasOwnBinds(spec) || directory == received.directory { continue }
             guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }

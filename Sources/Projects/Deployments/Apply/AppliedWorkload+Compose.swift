@@ -16,7 +16,7 @@ extension AppliedWorkload {
     init(
         _ workload: ComposeWorkload, called name: String, source: String, directory: String, way: String
     ) throws(ConfigurationFailure) {
-        let count = YAMLText.configFileText(workload.configuration).utf8.count
+        let count = ConfigYAMLWriter.configFileText(workload.configuration).utf8.count
         guard count <= Limits.configurationBytesMaximum else {
             throw ConfigurationFailure(
                 file: workload.file,

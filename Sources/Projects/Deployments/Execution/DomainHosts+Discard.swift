@@ -21,6 +21,8 @@ extension DomainHosts {
 
     /// Waits until no host status lists these volumes, because the next `up` chooses the volumes' home hosts from those statuses.
     func waitUntilUnlisted(_ volumes: [String]) throws(CommandError) {
-        try waitForStatuses { $0.volumes.isDisjoint(with: volumes) && $0.details.copies(of: volumes).isEmpty }
+        try waitForStatuses {
+            $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containing: volumes).isEmpty
+        }
     }
 }

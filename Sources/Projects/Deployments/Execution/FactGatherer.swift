@@ -82,7 +82,7 @@ struct FactGatherer {
         case .run(let run):
             let name: WorkloadName = run.workload.spec.workload
             guard run.mustRunOnDataHost, domain.mayOperate(name),
-                StoredOrders.order(PlacementOrder.key(of: name), .host, in: paths)?.spec == nil
+                StoredOrders.order(PlacementOrder.storeKey(of: name), .host, in: paths)?.spec == nil
             else { return }
             try domain.waitUntilSynced()
             try domain.waitForNewHosts()
@@ -197,7 +197,7 @@ struct FactGatherer {
         guard let hosts = hosts(of: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
-            lasts = try hosts.placerSnapshot().staysUp(name, in: scope)
+            lasts = try hosts.placerSnapshot().isStayingUpIfKnown(name, in: scope)
             return lasts != nil
         }
         return lasts ?? true

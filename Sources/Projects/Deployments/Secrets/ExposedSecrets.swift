@@ -19,7 +19,8 @@ package enum ExposedSecrets {
         // host may run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
-        let earlier = PlainTextOrderHosts((try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
+        let earlier = HostsNeedingPlainTextOrders(
+            (try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
         var hasOthers = false
         let lines: [String] = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).sorted()
             .compactMap { key in
@@ -32,7 +33,7 @@ package enum ExposedSecrets {
                 guard
                     names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
                         || spec.saltLine.isEmpty
-                        || earlier.requirePlainTextOrders(of: spec.workload)
+                        || earlier.mustWritePlainTextOrders(of: spec.workload)
                 else {
                     hasOthers = hasOthers || !found.isEmpty
                     return nil

@@ -171,7 +171,8 @@ struct BindOrigins {
 
     private func isStoredOnAnyHost(_ volumes: [String]) -> Bool {
         (view.hosts.map(\.hostStatus) + view.list.formerStatuses).contains { status in
-            volumes.contains(where: status.volumes.contains) || !status.details.copies(of: volumes).isEmpty
+            volumes.contains(where: status.volumes.contains)
+                || !status.details.volumeCopies(containing: volumes).isEmpty
         }
     }
 

@@ -110,7 +110,7 @@ package struct NetworkLinks {
             if !isSibling { draft.plan.linked.append(name) }
             spec.statedLaunchVersion = spec.launchVersion
             (spec.compiled, spec.configuration) = (
-                after.encoded(), Array(YAMLText.configFileText(after).utf8) + spec.saltLine
+                after.encoded(), Array(ConfigYAMLWriter.configFileText(after).utf8) + spec.saltLine
             )
             var order = PlannedOrder(
                 name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")
@@ -133,7 +133,7 @@ package struct NetworkLinks {
                 != facts.orders[spec.workload]?.fallbackTime
         else { return false }
         if spec.schedule.isSet { return true }
-        let running: [PlacedInstance] = facts.placer.progress(of: spec.workload, in: scope).running
+        let running: [PlacedInstance] = facts.placer.rolloutProgress(of: spec.workload, in: scope).running
         return !running.isEmpty && running.allSatisfy { $0.claim.standing == .ready }
     }
 }

@@ -237,7 +237,7 @@ struct Rollout {
             return false
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
-        return facts[scope]?.placer.staysUp(former.workload, in: scope)
+        return facts[scope]?.placer.isStayingUpIfKnown(former.workload, in: scope)
             ?? draft.boolAnswer(.lasts(former.workload, scope))
     }
 
@@ -256,7 +256,7 @@ struct Rollout {
             // Also reissue an unchanged deployment order if the workload isn't fully up or was rolled back automatically. A new
             // order ends the restart backoff and clears the rollback report.
             let placer: HostPlacer = facts.own.placer
-            return old != spec || placer.progress(of: step.name, in: .host).state != .done
+            return old != spec || placer.rolloutProgress(of: step.name, in: .host).state != .done
                 || placer.setbacks.contains { $0.setback.workload == step.name }
         }
         // Issue a new deployment order if metadata that other commands read has changed, such as the applied files.
@@ -280,7 +280,7 @@ struct Rollout {
     private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,
-            let running = facts[step.scope]?.placer.progress(of: step.name, in: step.scope).running,
+            let running = facts[step.scope]?.placer.rolloutProgress(of: step.name, in: step.scope).running,
             running.contains(where: { $0.claim.standing == .ready }),
             // The previous version can't be a fallback if it can no longer reach its data.
             var old = try? RollbackPlanner(draft, step.scope).rollbackSpecs([(former, step.spec)]).first
@@ -388,7 +388,7 @@ struct Rollout {
         func nextHome(of group: VolumeGroup) -> String? {
             guard group.workloads.contains(name.description),
                 group.members.allSatisfy({ movable.contains($0.spec.workload) }),
-                domain.placer.hostResponses(to: name).contains(where: {
+                domain.placer.placementReports(for: name).contains(where: {
                     $0.host == group.home && $0.verdict == .refuses
                 }),
                 let next = try? HomeHostSelector(domain.view).chooseHost(

@@ -41,7 +41,7 @@ struct EmbeddedFileRefresher {
                     + "edits on that host")
         }
         guard spec != applied else { return applied }
-        let changed: WorkloadSpec = spec.embedding(configuration, continuing: nil)
+        let changed: WorkloadSpec = spec.embedding(configuration, runningSpec: nil)
         return scope == .domain ? draft.salted(changed) : changed
     }
 

@@ -101,7 +101,8 @@ struct RemovalPlanner {
 
     private func has(_ host: ViewedHost, anyOf volumes: [String]) -> Bool {
         let status: HostStatus = host.hostStatus
-        return !status.volumes.isDisjoint(with: volumes) || !status.details.copies(of: volumes).isEmpty
+        return !status.volumes.isDisjoint(with: volumes)
+            || !status.details.volumeCopies(containing: volumes).isEmpty
             || facts.domain?.view.list.works.contains {
                 $0.homeHost == status.host && $0.volumes.contains(where: volumes.contains)
             } == true
@@ -138,7 +139,9 @@ struct RemovalPlanner {
         // Don't delete a copy that holds the only data of another volume. A copy contains all volumes of its group.
         let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
         for host in hosts {
-            let others: [String] = host.details.copies(of: data.removedVolumes).flatMap(\.volumes).filter {
+            let others: [String] = host.details.volumeCopies(containing: data.removedVolumes).flatMap(
+                \.volumes
+            ).filter {
                 title in
                 !data.removedVolumes.contains(title) && !hosts.contains { $0.volumes.contains(title) }
             }

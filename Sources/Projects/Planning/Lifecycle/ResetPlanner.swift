@@ -5,7 +5,7 @@ import Placement
 
 /// A volume in a workload's group that mesh has blocked from use, with the reason.
 package struct VolumeHold {
-    let reason: LineageRecord.StartBlocker.Reason
+    let reason: VolumeLineageRecord.StartBlocker.Reason
     /// The user's directory, if the volume backs a bind mount; otherwise empty.
     let location: String
     /// Whether no host has a copy that the directory could be compared with.
@@ -15,7 +15,8 @@ package struct VolumeHold {
     let description: String
 
     package init(
-        _ reason: LineageRecord.StartBlocker.Reason, location: String, isOnlyInstance: Bool, isMounted: Bool,
+        _ reason: VolumeLineageRecord.StartBlocker.Reason, location: String, isOnlyInstance: Bool,
+        isMounted: Bool,
         description: String
     ) {
         (self.reason, self.location, self.description) = (reason, location, description)

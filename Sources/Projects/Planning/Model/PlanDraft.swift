@@ -102,7 +102,7 @@ final class PlanDraft {
     func satisfiableNeeds(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency] {
         needs.filter { need in
             starting.contains(need.workload)
-                || OrderScope.allCases.contains { facts[$0]?.placer.isMet(need) == true }
+                || OrderScope.allCases.contains { facts[$0]?.placer.isDependencyMet(need) == true }
         }
     }
 

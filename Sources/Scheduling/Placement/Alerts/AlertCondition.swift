@@ -84,8 +84,8 @@ package struct AlertCondition: Hashable, Sendable {
 
 /// The part of a host's heartbeat that reports its problems for alerts. Heartbeats aren't stored, so even a host with a full disk
 /// can send them.
-package struct HostReport: Hashable, Sendable {
-    /// The revision of the host's last `ManagerRecord`, or 0 if it has none.
+package struct HostAlertReport: Hashable, Sendable {
+    /// The revision of the host's last `ManagerAlertRecord`, or 0 if it has none.
     package let revision: UInt64
     package let troubles: [AlertCondition]
 

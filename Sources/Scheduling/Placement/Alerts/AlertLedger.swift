@@ -11,7 +11,7 @@
 
 import Primitives
 
-package struct Incident: Hashable, Sendable {
+package struct AlertIncident: Hashable, Sendable {
     /// The manager that opened the incident, and that manager's number for it.
     package let origin: String
     package let number: UInt64
@@ -38,7 +38,7 @@ package struct Incident: Hashable, Sendable {
         receiver.subscribesTo(trouble) ? max(0, (end == nil ? 1 : 2) - Int(told[receiver.id] ?? 0)) : 0
     }
 
-    fileprivate mutating func merge(_ other: Incident) {
+    fileprivate mutating func merge(_ other: AlertIncident) {
         told.merge(other.told, uniquingKeysWith: max)
         end = [end, other.end].compactMap { $0 }.min()
         if other.suspectedRunnerStart == nil { suspectedRunnerStart = nil }
@@ -47,7 +47,7 @@ package struct Incident: Hashable, Sendable {
 
 package struct AlertLedger: Hashable, Sendable {
     /// A host's view of its domain.
-    package struct View: Sendable {
+    package struct DomainHealthSnapshot: Sendable {
         package let host: String
         /// The live manager hosts, including this one, sorted.
         package var managers: [String]
@@ -65,17 +65,17 @@ package struct AlertLedger: Hashable, Sendable {
         }
     }
 
-    private struct DutyHolder: Hashable, Sendable {
+    private struct AlertTaskOwner: Hashable, Sendable {
         let turn: UInt64
         let host: String
     }
 
     /// The open incidents, and closed ones that still have messages to send, oldest first.
-    package private(set) var incidents: [Incident] = []
+    package private(set) var incidents: [AlertIncident] = []
     /// The highest number of each manager's incidents that this copy has seen.
     private var seen: [String: UInt64] = [:]
     /// The manager responsible for sending to each receiver, by receiver ID. The key `reviewDuty` is for opening and closing incidents.
-    private var duties: [String: DutyHolder] = [:]
+    private var duties: [String: AlertTaskOwner] = [:]
     private static let reviewDuty = ""
 
     package init() {}
@@ -95,11 +95,11 @@ package struct AlertLedger: Hashable, Sendable {
         mergeDuplicateIncidents()
     }
 
-    private func hasSeen(_ incident: Incident) -> Bool { seen[incident.origin] ?? 0 >= incident.number }
+    private func hasSeen(_ incident: AlertIncident) -> Bool { seen[incident.origin] ?? 0 >= incident.number }
 
     /// Merges open incidents for the same problem, which the two sides of a partition may each have opened.
     private mutating func mergeDuplicateIncidents() {
-        var (joined, open): ([Incident], [String: Int]) = ([], [:])
+        var (joined, open): ([AlertIncident], [String: Int]) = ([], [:])
         for incident in incidents.sorted(by: { ($0.since, $0.id) < ($1.since, $1.id) }) {
             if incident.end == nil, let index = open[incident.trouble.key] {
                 joined[index].merge(incident)
@@ -115,10 +115,12 @@ package struct AlertLedger: Hashable, Sendable {
 
     /// Updates the duties and the incidents. If this host is the first live manager by name, it takes over the duties of lost
     /// managers. If this host has the review duty, it opens and closes incidents.
-    package mutating func updateIncidents(_ view: View, for receivers: [AlertReceiver], at now: WallTime) {
+    package mutating func updateIncidents(
+        _ view: DomainHealthSnapshot, for receivers: [AlertReceiver], at now: WallTime
+    ) {
         let names = [AlertLedger.reviewDuty] + receivers.map(\.id)
         for name in names where view.managers.first == view.host {
-            if !view.managers.contains(duties[name]?.host ?? "") { assignDuty(name, to: view.host) }
+            if !view.managers.contains(duties[name]?.host ?? "") { assignAlertTask(name, to: view.host) }
         }
         guard duties[AlertLedger.reviewDuty]?.host == view.host else { return }
         let keys = view.unknown.union(view.troubles.map(\.key))
@@ -141,13 +143,15 @@ package struct AlertLedger: Hashable, Sendable {
         }
     }
 
-    private mutating func openIncident(_ trouble: AlertCondition, _ view: View, at now: WallTime) {
+    private mutating func openIncident(
+        _ trouble: AlertCondition, _ view: DomainHealthSnapshot, at now: WallTime
+    ) {
         if incidents.count >= Limits.incidentsMaximum {
             guard let oldest = incidents.firstIndex(where: { $0.end != nil }) else { return }
             incidents.remove(at: oldest)
         }
         let number = max(seen[view.host, default: 0] + 1, UInt64(clamping: now.milliseconds))
-        var incident = Incident(origin: view.host, number: number, trouble, since: now)
+        var incident = AlertIncident(origin: view.host, number: number, trouble, since: now)
         if trouble.kind == .hostLost, view.living.count <= view.silent.count {
             incident.suspectedRunnerStart = view.silent[trouble.host]
         }
@@ -159,7 +163,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     /// Returns the next message for this host to send to `receiver`. Returns nil if no message is ready, or if another host sends
     /// to that receiver.
-    package func nextMessage(for receiver: AlertReceiver, _ view: View) -> AlertMessage? {
+    package func nextMessage(for receiver: AlertReceiver, _ view: DomainHealthSnapshot) -> AlertMessage? {
         guard duties[receiver.id]?.host == view.host else { return nil }
         let incident = incidents.first { incident in
             let isInDoubt =
@@ -178,16 +182,16 @@ package struct AlertLedger: Hashable, Sendable {
     }
 
     /// After a failed delivery, passes the responsibility for that receiver to the next live manager.
-    package mutating func recordFailedDelivery(_ message: AlertMessage, _ view: View) {
+    package mutating func recordFailedDelivery(_ message: AlertMessage, _ view: DomainHealthSnapshot) {
         guard duties[message.receiver.id]?.host == view.host,
             let next = view.managers.first(where: { $0 > view.host }) ?? view.managers.first,
             next != view.host
         else { return }
-        assignDuty(message.receiver.id, to: next)
+        assignAlertTask(message.receiver.id, to: next)
     }
 
-    private mutating func assignDuty(_ name: String, to host: String) {
-        duties[name] = DutyHolder(turn: (duties[name]?.turn ?? 0) + 1, host: host)
+    private mutating func assignAlertTask(_ name: String, to host: String) {
+        duties[name] = AlertTaskOwner(turn: (duties[name]?.turn ?? 0) + 1, host: host)
     }
 
     // MARK: Encoding
@@ -201,18 +205,18 @@ package struct AlertLedger: Hashable, Sendable {
 
     init(_ item: CBOR?) {
         guard let fields = try? CBORFields(array: item, atLeast: 3) else { return }
-        incidents = fields.parsableElements(0, as: Incident.init)
+        incidents = fields.parsableElements(0, as: AlertIncident.init)
         seen = fields.parsableMapEntries(1, as: \.asCounter)
         duties = fields.parsableMapEntries(2) { duty in
             guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
-            return DutyHolder(turn: turn, host: host)
+            return AlertTaskOwner(turn: turn, host: host)
         }
     }
 }
 
-extension Incident {
+extension AlertIncident {
     var item: CBOR {
         .array([
             .text(origin), .unsigned(number), trouble.item, since.item, end?.item ?? .null,

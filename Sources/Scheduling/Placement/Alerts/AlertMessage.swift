@@ -8,14 +8,14 @@ package struct AlertMessage: Hashable, Sendable {
     /// The environment variable that carries the message, since other users could see an argument.
     package static let variable = "MESH_ALERT"
 
-    package let incident: Incident
+    package let incident: AlertIncident
     package let isEnd: Bool
     package let receiver: AlertReceiver
     package let sender: String
     /// Whether the delivery only tests that the receiver is reachable, without sending anything.
     package var isProbe = false
 
-    package init(_ incident: Incident, isEnd: Bool, to receiver: AlertReceiver, from sender: String) {
+    package init(_ incident: AlertIncident, isEnd: Bool, to receiver: AlertReceiver, from sender: String) {
         self.incident = incident
         self.isEnd = isEnd
         self.receiver = receiver
@@ -30,7 +30,7 @@ package struct AlertMessage: Hashable, Sendable {
 
     package init?(canonical bytes: [UInt8]) {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 5),
-            let incident = fields[0].flatMap(Incident.init),
+            let incident = fields[0].flatMap(AlertIncident.init),
             let receiver = fields[2].flatMap(AlertReceiver.init), let sender = fields[3]?.asText
         else { return nil }
         self.init(incident, isEnd: fields.isTrue(1), to: receiver, from: sender)
@@ -39,7 +39,7 @@ package struct AlertMessage: Hashable, Sendable {
 }
 
 /// The exit code of a delivery that has failed.
-package enum DeliveryFailure: Int32, Error, Sendable {
+package enum AlertDeliveryFailure: Int32, Error, Sendable {
     case other = 1
     case unreachable = 10
     case refused, login, tls, noCurl
@@ -62,10 +62,11 @@ package enum DeliveryFailure: Int32, Error, Sendable {
     ///
     /// - Parameter failures: the number of consecutive failures, including this one.
     package static func decode(exitCode: Int32, failures: UInt64) -> (
-        failure: DeliveryFailure, pause: MonotonicTime.Duration
+        failure: AlertDeliveryFailure, pause: MonotonicTime.Duration
     ) {
         let isTold: Bool = (waitingCode...waitingCode + doublingsMaximum).contains(exitCode)
-        let failure: DeliveryFailure = isTold ? .refused : DeliveryFailure(rawValue: exitCode) ?? .other
+        let failure: AlertDeliveryFailure =
+            isTold ? .refused : AlertDeliveryFailure(rawValue: exitCode) ?? .other
         guard failure != .unreachable, failure != .noCurl else {
             return (failure, .seconds(min(failures, 5)))
         }

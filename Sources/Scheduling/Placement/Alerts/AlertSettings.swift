@@ -5,9 +5,9 @@ import Primitives
 import Workloads
 
 package struct AlertReceiver: Hashable, Sendable {
-    package enum Form: String, Sendable, CaseIterable { case hook, ntfy, slack, discord, mail }
+    package enum ServiceKind: String, Sendable, CaseIterable { case hook, ntfy, slack, discord, mail }
 
-    package let form: Form
+    package let form: ServiceKind
     /// The URL of the hook, or of the mail server.
     package let address: String
     /// The recipients of mail.
@@ -19,7 +19,7 @@ package struct AlertReceiver: Hashable, Sendable {
     /// Patterns of the workloads that this receiver is notified about, or empty for all. Problems of hosts aren't filtered by name.
     package var names: [String] = []
 
-    package init(_ form: Form, _ address: String) {
+    package init(_ form: ServiceKind, _ address: String) {
         self.form = form
         self.address = address
     }
@@ -43,12 +43,12 @@ package struct AlertReceiver: Hashable, Sendable {
     package func subscribesTo(_ trouble: AlertCondition) -> Bool {
         guard kinds.isEmpty || kinds.contains(trouble.kind.rawValue) else { return false }
         guard !names.isEmpty, let workload = trouble.workload else { return true }
-        return names.contains { AlertReceiver.filter($0, matches: workload) }
+        return names.contains { AlertReceiver.pattern($0, matches: workload) }
     }
 
     /// Returns whether the pattern `name` matches `workload`. A pattern without a slash matches a project, or a workload of any
     /// project.
-    package static func filter(_ name: String, matches workload: WorkloadName) -> Bool {
+    package static func pattern(_ name: String, matches workload: WorkloadName) -> Bool {
         (name.contains("/") ? [name] : ["\(name)/*", "*/\(name)"]).contains {
             (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(workload)
                 == true
@@ -82,7 +82,7 @@ package struct AlertSettings: Hashable, Sendable {
     package init() {}
 
     /// Returns whether these settings supersede `other`. Ties are broken by the encoding, so that all hosts agree.
-    package func replaces(_ other: AlertSettings) -> Bool {
+    package func supersedes(_ other: AlertSettings) -> Bool {
         time == other.time ? other.encoded().lexicographicallyPrecedes(encoded()) : time > other.time
     }
 

@@ -5,7 +5,7 @@ import Workloads
 
 package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertLedger()
-    /// The revision of this host's last `ManagerRecord`.
+    /// The revision of this host's last `ManagerAlertRecord`.
     package var revision: UInt64 = 0
     /// The time at which the alert settings that the runner uses were applied.
     package var settingsTime = WallTime(seconds: 0)

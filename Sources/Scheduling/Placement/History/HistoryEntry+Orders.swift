@@ -35,7 +35,7 @@ extension HistoryEntry {
             subcommand = "applied"
             details["file"] = spec.source
             guard case .run(let old, let wasStopped, let last)? = former?.subject else { break }
-            changes = HistoryEntry.changes(from: old, to: spec)
+            changes = HistoryEntry.changeDescriptions(from: old, to: spec)
             if !old.placement.home.isEmpty, !spec.placement.home.isEmpty,
                 old.placement.home != spec.placement.home
             {
@@ -57,7 +57,7 @@ extension HistoryEntry {
         self.init(kind, name, text, details: details, at: time)
     }
 
-    private static func changes(from old: WorkloadSpec, to new: WorkloadSpec) -> [String] {
+    private static func changeDescriptions(from old: WorkloadSpec, to new: WorkloadSpec) -> [String] {
         guard let before = old.decodedConfiguration, let after = new.decodedConfiguration else {
             return old.launchVersion == new.launchVersion ? [] : ["its config"]
         }

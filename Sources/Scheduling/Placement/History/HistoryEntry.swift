@@ -49,7 +49,7 @@ package struct HistoryEntry: Hashable, Sendable {
 
     /// Returns whether this entry repeats `other`. The output is compared only for refusals, because other output often contains
     /// a time or a process ID.
-    func repeats(_ other: HistoryEntry) -> Bool {
+    func isRepetition(of other: HistoryEntry) -> Bool {
         (kind, name, instance, text) == (other.kind, other.name, other.instance, other.text)
             && (kind != Kind.refusal.rawValue || output == other.output)
     }

@@ -20,11 +20,11 @@ package struct HistoryPage: Hashable, Sendable {
     /// Whether the page has outputs that haven't been decrypted.
     package var isSealed: Bool { !sealed.isEmpty }
 
-    package static func key(of host: String, _ number: Int) -> String { "\(keyPrefix)\(host)/\(number)" }
+    package static func storeKey(host: String, page number: Int) -> String { "\(keyPrefix)\(host)/\(number)" }
 
     /// Parses a store key into a host and page number, or returns nil. The key is validated because any host can write keys, and
     /// they become file names.
-    package static func hostAndPageNumber(of key: String) -> (host: String, number: Int)? {
+    package static func hostAndPageNumber(fromKey key: String) -> (host: String, number: Int)? {
         let parts = key.dropFirst(keyPrefix.count).split(separator: "/", omittingEmptySubsequences: false)
         guard key.hasPrefix(keyPrefix), parts.count == 2, WorkloadName.isDNSLabel(String(parts[0])),
             let number = Int(parts[1]), (0..<Limits.historyPagesMaximum).contains(number)
@@ -45,19 +45,21 @@ package struct HistoryPage: Hashable, Sendable {
     }
 
     /// Returns the page as it is published to other hosts, with its outputs encrypted for `readers`.
-    package func published(by writer: UInt64, for readers: [X25519PublicKey], seed: [UInt8]) -> HistoryPage {
+    package func encryptedForPublishing(by writer: UInt64, for readers: [X25519PublicKey], seed: [UInt8])
+        -> HistoryPage
+    {
         var page = HistoryPage(withoutOutputs)
         (page.writer, page.readers) = (writer, HistoryPage.hash(of: readers))
         if page.entries != entries {
             let outputs = CBOR.texts(entries.map(\.output)).encoded()
-            page.sealed = Sealer(seed: seed).seal(outputs, for: readers)
+            page.sealed = MultiRecipientEncryptor(seed: seed).seal(outputs, for: readers)
         }
         return page
     }
 
     /// Decrypts the outputs back into the entries, if the page is encrypted for `reader`.
-    package mutating func decryptOutputs(by reader: SealKey?) {
-        guard isSealed, let bytes = reader?.open(sealed),
+    package mutating func decryptOutputs(by reader: SealDecryptionKey?) {
+        guard isSealed, let bytes = reader?.decrypt(sealed),
             let outputs = try? CBOR(canonical: bytes).asArray ?? [], outputs.count >= entries.count
         else { return }
         for index in entries.indices { entries[index].output = outputs[index].asText ?? "" }

@@ -25,7 +25,9 @@ package struct SpecDifference: Hashable, Sendable {
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.requiresRestart).map(\.name)
         // A change of the workload's own `names` entries needs a restart, because hosts of earlier releases read them only at startup.
-        if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
+        if old.nameAliasesOfOwnProject(of: before) != spec.nameAliasesOfOwnProject(of: after) {
+            fixed.append("names")
+        }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
         // Compare the standard input setting only if the old spec has a compose origin. A service deployed by an earlier release
@@ -82,7 +84,7 @@ extension WorkloadSpec {
     }
 
     /// Returns the configured host names, except those of other projects' services in the workload's networks.
-    fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [NameAlias] {
+    fileprivate func nameAliasesOfOwnProject(of configuration: WorkloadConfiguration) -> [NameAlias] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
             return target.namespace == workload.namespace

@@ -17,7 +17,9 @@ package struct LeaseTerm: Hashable, Sendable {
     package static let none = LeaseTerm(epoch: 0, holder: "")
 
     /// Returns whether `other` is this term or may succeed it.
-    package func admits(_ other: LeaseTerm) -> Bool { holder.isEmpty || other.epoch > epoch || other == self }
+    package func isSameOrSucceeded(by other: LeaseTerm) -> Bool {
+        holder.isEmpty || other.epoch > epoch || other == self
+    }
 }
 
 /// The hosts whose majority grants a lease.
@@ -47,7 +49,9 @@ package struct LeaseRecord: Hashable, Sendable {
     }
 
     /// Returns whether this host may ever vote for `term`.
-    package func admits(_ term: LeaseTerm) -> Bool { promise.admits(term) && voters.term.admits(term) }
+    package func mayVote(for term: LeaseTerm) -> Bool {
+        promise.isSameOrSucceeded(by: term) && voters.term.isSameOrSucceeded(by: term)
+    }
 }
 
 package struct LeaseStatus: Hashable, Sendable {

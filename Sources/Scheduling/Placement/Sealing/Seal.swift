@@ -11,7 +11,7 @@
 import Identity
 import Primitives
 
-package struct SealKey: Sendable {
+package struct SealDecryptionKey: Sendable {
     private let pair: X25519KeyPair
 
     package var publicKey: X25519PublicKey { pair.publicKey }
@@ -21,13 +21,13 @@ package struct SealKey: Sendable {
         pair = X25519KeyPair(secret: BLAKE2b.hash(key.sign(Array("mesh/1 key of a manager's seal".utf8))))
     }
 
-    /// Decrypts data that a `Sealer` has encrypted. Returns nil if the data is damaged or wasn't encrypted for this key.
-    package func open(_ bytes: [UInt8]) -> [UInt8]? {
+    /// Decrypts data that a `MultiRecipientEncryptor` has encrypted. Returns nil if the data is damaged or wasn't encrypted for this key.
+    package func decrypt(_ bytes: [UInt8]) -> [UInt8]? {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
             let wrapped = fields.parsableElements(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
             let sealer = try? X25519PublicKey(fields.bytes(0)), let number = fields[1]?.asCounter,
             let sealed = fields[3]?.asBytes,
-            let key = try? pair.cipher(with: sealer, bound: sealer.bytes + publicKey.bytes)?
+            let key = try? pair.deriveCipher(with: sealer, context: sealer.bytes + publicKey.bytes)?
                 .open(nonce: number, associatedData: [], ciphertext: Array(wrapped[hint.count...])),
             key.count == AEAD.keyByteCount
         else { return nil }
@@ -36,7 +36,7 @@ package struct SealKey: Sendable {
     }
 
     /// Returns the public key hashes (hints) of the readers for which `bytes` is encrypted.
-    static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
+    static func readerKeyHashes(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
         return Set(
             fields.parsableElements(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
@@ -44,13 +44,13 @@ package struct SealKey: Sendable {
 }
 
 /// Encrypts data for a set of readers. This is a class, because a copy would reuse its nonces.
-package final class Sealer {
+package final class MultiRecipientEncryptor {
     private let seed: [UInt8]
     private let pair: X25519KeyPair
     private var number: UInt64 = 0
     private var ciphers: [X25519PublicKey: ChaChaPoly] = [:]
 
-    /// Creates a sealer from a `seed` of 32 random bytes, which must not be used for any other `Sealer`.
+    /// Creates a sealer from a `seed` of 32 random bytes, which must not be used for any other `MultiRecipientEncryptor`.
     package init(seed: [UInt8]) {
         self.seed = seed
         pair = X25519KeyPair(secret: BLAKE2b.hash([], key: seed))
@@ -61,7 +61,8 @@ package final class Sealer {
         let key = BLAKE2b.hash(CBOR.unsigned(number).encoded(), key: seed)
         let wrapped: [CBOR] = readers.compactMap { reader in
             let cipher =
-                ciphers[reader] ?? pair.cipher(with: reader, bound: pair.publicKey.bytes + reader.bytes)
+                ciphers[reader]
+                ?? pair.deriveCipher(with: reader, context: pair.publicKey.bytes + reader.bytes)
             ciphers[reader] = cipher
             return cipher.map {
                 .bytes(reader.hint + $0.seal(nonce: number, associatedData: [], plaintext: key))
@@ -84,7 +85,7 @@ extension X25519PublicKey {
 
 extension X25519KeyPair {
     /// Derives a cipher from the key agreement with `other`. Returns nil if `other` is a key of small order.
-    func cipher(with other: X25519PublicKey, bound: [UInt8]) -> ChaChaPoly? {
+    func deriveCipher(with other: X25519PublicKey, context bound: [UInt8]) -> ChaChaPoly? {
         guard let shared = try? sharedSecret(with: other) else { return nil }
         let key = shared.withUnsafeBytes { BLAKE2b.hash(bound, key: Array($0)) }
         return ChaChaPoly(key: SecretBytes(copying: key), usesBulkCipher: false)

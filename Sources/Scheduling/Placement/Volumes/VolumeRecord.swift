@@ -31,7 +31,7 @@ package struct VolumeRecord: Hashable, Sendable {
     }
 
     /// A record that a volume was created from a copy after its previous home host was lost. Both times are in milliseconds.
-    package struct TakeoverNote: Hashable, Sendable {
+    package struct TakeoverRecord: Hashable, Sendable {
         package let source: String
         package let time: UInt64
         package let copyAge: UInt64
@@ -55,9 +55,9 @@ package struct VolumeRecord: Hashable, Sendable {
     /// unknown.
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
-    package var takeover: TakeoverNote?
+    package var takeover: TakeoverRecord?
     /// The lineage (history) of each volume with data in a copy. Empty if the sender or the holder runs an earlier release.
-    package var lineages: [String: Lineage] = [:]
+    package var lineages: [String: VolumeLineage] = [:]
     /// Whether a copy has the data of several services that share no volume. If so, a database's log must not get ahead of the
     /// other volumes.
     package var hasSeveralParts: Bool = false
@@ -73,8 +73,8 @@ package struct VolumeRecord: Hashable, Sendable {
     /// hosts' clocks.
     ///
     /// - Parameter now: the time by the clock of the host that holds the copy, in milliseconds since 1970.
-    package func takeover(at now: UInt64) -> TakeoverNote {
-        TakeoverNote(
+    package func makeTakeoverRecord(at now: UInt64) -> TakeoverRecord {
+        TakeoverRecord(
             source: source, time: now, copyAge: max(now + sourceClock, time + ownClock) - time - ownClock)
     }
 
@@ -111,7 +111,7 @@ package struct VolumeRecord: Hashable, Sendable {
         bytes = try fields.unsigned(4, below: 1 << 62)
         workloads = try fields.texts(5, "names")
         trouble = try fields.text(6)
-        lineages = try [String: Lineage](fields, 15)
+        lineages = try [String: VolumeLineage](fields, 15)
         hasSeveralParts = fields.isTrue(16)
         guard let backups = try? BackupStatus(fields) else { return }
         self.backups = backups
@@ -121,7 +121,7 @@ package struct VolumeRecord: Hashable, Sendable {
             ownClock = own
         }
         guard let note = try? CBORFields(array: fields[13]) else { return }
-        takeover = try? TakeoverNote(
+        takeover = try? TakeoverRecord(
             source: note.text(0), time: note.unsigned(1, below: 1 << 50),
             copyAge: note.unsigned(2, below: 1 << 50))
     }

@@ -7,12 +7,12 @@ import Primitives
 import SystemIO
 
 final class AlertDispatcher {
-    private let launch: Launch
+    private let launch: LauncherSpawner
     private let poller: EventPoller
     private let history: HistoryRecorder
     private var alerting: AlertingState
 
-    init(launch: Launch, poller: EventPoller, history: HistoryRecorder) {
+    init(launch: LauncherSpawner, poller: EventPoller, history: HistoryRecorder) {
         self.launch = launch
         self.poller = poller
         self.history = history
@@ -25,48 +25,52 @@ final class AlertDispatcher {
     var troubles: [AlertCondition] { alerting.status.troubles }
 
     /// Reloads the alert settings file, and returns whether it has newer settings.
-    func readSettings() -> Bool { alerting.readSettings() }
+    func reloadSettingsIfChanged() -> Bool { alerting.reloadSettingsIfChanged() }
 
-    func merge(_ record: ManagerRecord, _ key: ManagerKey) { alerting.merge(record, key) }
+    func mergeManagerRecord(_ record: ManagerAlertRecord, _ key: ManagerSigningKey) {
+        alerting.mergeManagerRecord(record, key)
+    }
 
     /// Makes the next call of `publishManagerRecord` publish this host's record.
     func markNeedsPublishing() { alerting.isUnshared = true }
 
     func detectSuspension(at now: MonotonicTime) { alerting.view.noteActivity(at: now) }
 
-    func clearTroubles() { alerting.status.troubles = [] }
+    func clearAlertConditions() { alerting.status.troubles = [] }
 
-    /// Cancels the timer and saves the state. Called instead of `update` on a host that is no longer part of its domain.
-    func suspend() {
+    /// Cancels the timer and saves the state. Called instead of `updateAndDeliverAlerts` on a host that is no longer part of its domain.
+    func suspendAlerting() {
         alerting.next = nil
         alerting.save()
     }
 
-    func update(
+    func updateAndDeliverAlerts(
         _ mine: [AlertCondition], on hostName: String, _ placing: PlacementContext?,
         _ managers: DomainManagerKeys,
         at now: MonotonicTime
     ) {
         defer { alerting.save() }
         let isManager = placing == nil || managers.own != nil
-        placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)
+        placing?.reports.own = HostAlertReport(
+            revision: isManager ? alerting.status.revision : 0, troubles: mine)
         let isBusy = alerting.hasReceivers && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
         alerting.next = isBusy ? now + .milliseconds(500) : nil
-        var view = AlertLedger.View(host: hostName)
+        var view = AlertLedger.DomainHealthSnapshot(host: hostName)
         view.living[hostName] = 0
         if let placing {
             let open = alerting.status.ledger.incidents.filter { $0.end == nil }
-            guard let seen = alerting.view.currentView(placing, managers, open: open, at: now) else {
+            guard let seen = alerting.view.currentSnapshot(placing, managers, openIncidents: open, at: now)
+            else {
                 return
             }
             view = seen
-            history.recordLosses(
+            history.recordLostAndRecoveredHosts(
                 Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
         }
         view.troubles = mine + view.troubles
         updateStatus(view, isManager: isManager)
         let before = alerting.status.ledger
-        reapDeliveries(view, at: now)
+        reapDeliveryProcesses(view, at: now)
         if isManager, alerting.hasReceivers || !before.incidents.isEmpty,
             placing == nil || alerting.view.isSettled
         {
@@ -77,12 +81,12 @@ final class AlertDispatcher {
             }
             alerting.status.ledger.updateIncidents(
                 reviewed, for: alerting.settings.receivers, at: WallTime.current())
-            for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
+            for receiver in alerting.settings.receivers { startNextDelivery(to: receiver, view, at: now) }
         }
         if alerting.status.ledger != before { alerting.isUnshared = true }
     }
 
-    private func updateStatus(_ view: AlertLedger.View, isManager: Bool) {
+    private func updateStatus(_ view: AlertLedger.DomainHealthSnapshot, isManager: Bool) {
         let managers = view.managers.filter { $0 != view.host || isManager }
         let time = alerting.settings.time
         let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
@@ -96,16 +100,18 @@ final class AlertDispatcher {
         let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
         alerting.isUnshared = false
         alerting.status.revision = revision
-        let record = ManagerRecord.signed(
+        let record = ManagerAlertRecord.encodeSigned(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
-            for: managers.recipientKeys, seed: Sealer.random())
-        placing.store?.publish(DomainReports.message(record, of: placing.host))
-        placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
+            for: managers.recipientKeys, seed: MultiRecipientEncryptor.randomSeed())
+        placing.store?.enqueueMessage(HostReportBuffer.encodeManagerRecordMessage(record, of: placing.host))
+        placing.store?.enqueueWrite(ManagerAlertRecord.keyPrefix + placing.host, record)
     }
 
     // MARK: Deliveries
 
-    private func deliver(to receiver: AlertReceiver, _ view: AlertLedger.View, at now: MonotonicTime) {
+    private func startNextDelivery(
+        to receiver: AlertReceiver, _ view: AlertLedger.DomainHealthSnapshot, at now: MonotonicTime
+    ) {
         var channel = alerting.channels[receiver.id] ?? AlertingState.DeliveryState()
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.nextMessage(for: receiver, view)
@@ -118,7 +124,7 @@ final class AlertDispatcher {
         let variables = [
             "PATH=/usr/local/bin:/usr/bin:/bin", "\(AlertMessage.variable)=\(message.encoded().hex)",
         ]
-        if let process = launch.run(mesh: [AlertMessage.subcommand], with: variables) {
+        if let process = launch.startMeshCommand([AlertMessage.subcommand], with: variables) {
             channel.running = (process, message)
             let pidfd = mesh_pidfd_open(process)
             if pidfd >= 0 { poller.watch(pidfd, as: .delivery(pidfd: pidfd)) }
@@ -128,7 +134,7 @@ final class AlertDispatcher {
         alerting.channels[receiver.id] = channel
     }
 
-    private func reapDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
+    private func reapDeliveryProcesses(_ view: AlertLedger.DomainHealthSnapshot, at now: MonotonicTime) {
         for (id, var channel) in alerting.channels {
             guard let (process, message) = channel.running, let status = ChildProcess.reapIfEnded(process)
             else {
@@ -136,7 +142,7 @@ final class AlertDispatcher {
             }
             channel.running = nil
             if status != 0 {
-                let (failure, pause) = DeliveryFailure.decode(
+                let (failure, pause) = AlertDeliveryFailure.decode(
                     exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     history.record(

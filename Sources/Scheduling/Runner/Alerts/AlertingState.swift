@@ -29,7 +29,7 @@ struct AlertingState {
     var next: MonotonicTime?
     private var saved: AlertStatus
     private var isUnsaved = false
-    private var stamp: ChangeStamp?
+    private var stamp: FileChangeStamp?
 
     var hasReceivers: Bool { !settings.receivers.isEmpty }
 
@@ -39,19 +39,19 @@ struct AlertingState {
             FileBytes.read(paths.alertStatusFile, limit: Limits.alertFileBytesMaximum, followsLink: false)
             .flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
         saved = status
-        _ = readSettings()
+        _ = reloadSettingsIfChanged()
     }
 
     /// Reloads the settings file, and returns whether `mesh apply` has written newer settings.
-    mutating func readSettings() -> Bool {
-        let found = ChangeStamp(paths.alertSettingsFile)
+    mutating func reloadSettingsIfChanged() -> Bool {
+        let found = FileChangeStamp(paths.alertSettingsFile)
         guard found != stamp else { return false }
         stamp = found
         guard
             let read = FileBytes.read(
                 paths.alertSettingsFile, limit: Limits.alertFileBytesMaximum, followsLink: false
             )
-            .flatMap(AlertSettings.init(canonical:)), read.replaces(settings)
+            .flatMap(AlertSettings.init(canonical:)), read.supersedes(settings)
         else { return false }
         applySettings(read)
         return true
@@ -65,11 +65,11 @@ struct AlertingState {
         status.failures = [:]
     }
 
-    mutating func merge(_ record: ManagerRecord, _ key: ManagerKey) {
-        guard let (theirs, ledger) = record.open(by: key.seal) else { return }
+    mutating func mergeManagerRecord(_ record: ManagerAlertRecord, _ key: ManagerSigningKey) {
+        guard let (theirs, ledger) = record.decrypt(with: key.seal) else { return }
         settingsTimes[record.host] = theirs.time
         status.ledger.merge(ledger)
-        guard theirs.replaces(settings) else { return }
+        guard theirs.supersedes(settings) else { return }
         applySettings(theirs)
         isUnsaved = true
     }

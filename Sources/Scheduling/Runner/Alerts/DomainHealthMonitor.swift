@@ -36,10 +36,10 @@ struct DomainHealthMonitor {
     }
 
     /// Returns the current view of the domain, or nil while this host isn't in sync with the shared store.
-    mutating func currentView(
-        _ placing: PlacementContext, _ managers: DomainManagerKeys, open incidents: [Incident],
+    mutating func currentSnapshot(
+        _ placing: PlacementContext, _ managers: DomainManagerKeys, openIncidents incidents: [AlertIncident],
         at now: MonotonicTime
-    ) -> AlertLedger.View? {
+    ) -> AlertLedger.DomainHealthSnapshot? {
         noteActivity(at: now)
         guard placing.isSynced(at: now) else {
             awakeSince = nil
@@ -49,7 +49,7 @@ struct DomainHealthMonitor {
         }
         let since = awakeSince ?? now
         awakeSince = since
-        var view = AlertLedger.View(host: placing.host)
+        var view = AlertLedger.DomainHealthSnapshot(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
         // Copy the placer and the statuses once. They are large, and each access in the loop or the sort would copy them again.
@@ -62,18 +62,20 @@ struct DomainHealthMonitor {
             isComplete = isComplete && isHeard
             if isHeard, placer.isAlive(host, at: now) {
                 view.living[host] = hostStatus.begun
-                view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: hostStatus, at: now)
+                view.troubles +=
+                    placing.reports.heard[host]?.troubles ?? inferredAlertConditions(of: hostStatus, at: now)
                 continue
             }
             view.silent[host] = hostStatus.begun
             let silence: (time: MonotonicTime, run: UInt64) = silentSince[host] ?? (now, hostStatus.begun)
             silent[host] = silence
-            let loss = DomainHealthMonitor.hostLostTrouble(of: hostStatus, placing)
+            let loss = DomainHealthMonitor.hostLostCondition(of: hostStatus, placing)
             // The status of a host that has booted may come some seconds before its heartbeats.
             let isBooting: Bool = silence.run != hostStatus.begun
             if isBooting { bootedAt[host] = bootedAt[host] ?? now }
             if now - (isBooting ? bootedAt[host] ?? now : silence.time)
-                >= DomainHealthMonitor.timeout(with: hostStatus, isHeard: isHeard && !isBooting)
+                >= DomainHealthMonitor.hostLossTimeout(
+                    for: hostStatus, hasSentHeartbeat: isHeard && !isBooting)
             {
                 view.troubles.append(loss)
             } else {
@@ -84,22 +86,24 @@ struct DomainHealthMonitor {
         bootedAt = bootedAt.filter { silent[$0.key] != nil }
         view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
         view.unknown.formUnion(
-            incidents.map(\.trouble).filter { isOutcomeUnknown($0, view, placing) }.map(\.key))
-        let isAwaiting = awaitsHeartbeat(view, managers, at: now)
+            incidents.map(\.trouble).filter { isResolutionUnconfirmed($0, view, placing) }.map(\.key))
+        let isAwaiting = isAwaitingManagerHeartbeat(view, managers, at: now)
         isSettled =
-            hasAllRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
+            hasLatestManagerRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
             && (isComplete || now - since >= Limits.returnDuration)
         return view
     }
 
     /// Returns how long a host may be silent before it is reported as lost, so that a short partition raises no alert. A host
     /// that was drained, or hasn't sent a heartbeat since this host started, gets longer because it may be booting.
-    private static func timeout(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Duration {
+    private static func hostLossTimeout(for hostStatus: HostStatus, hasSentHeartbeat isHeard: Bool)
+        -> MonotonicTime.Duration
+    {
         hostStatus.duty == .drained
             ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
     }
 
-    private static func hostLostTrouble(of hostStatus: HostStatus, _ placing: PlacementContext)
+    private static func hostLostCondition(of hostStatus: HostStatus, _ placing: PlacementContext)
         -> AlertCondition
     {
         // Include the services whose home is that host, because a host that shuts down gives up its assignments but remains their home.
@@ -115,7 +119,9 @@ struct DomainHealthMonitor {
 
     /// Infers the problems of a host that runs an earlier release, which reports none itself. Such a host's status shows a crash
     /// loop only between two runs, so each inferred problem is remembered for a while.
-    private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [AlertCondition] {
+    private mutating func inferredAlertConditions(of hostStatus: HostStatus, at now: MonotonicTime)
+        -> [AlertCondition]
+    {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
             inferred[AlertCondition(.restarting, "\(name)", on: hostStatus.host, "keeps exiting")] = now
         }
@@ -127,8 +133,8 @@ struct DomainHealthMonitor {
     ///
     /// After a partition, the record may arrive before the heartbeat. Without waiting, the two hosts would repeatedly take the
     /// alerting duties from each other, and each would repeatedly report the other as lost.
-    private mutating func awaitsHeartbeat(
-        _ view: AlertLedger.View, _ managers: DomainManagerKeys, at now: MonotonicTime
+    private mutating func isAwaitingManagerHeartbeat(
+        _ view: AlertLedger.DomainHealthSnapshot, _ managers: DomainManagerKeys, at now: MonotonicTime
     ) -> Bool {
         for (host, record) in managers.records {
             let known = revisions[host]
@@ -141,8 +147,8 @@ struct DomainHealthMonitor {
     /// Returns whether a problem can't be considered resolved yet. The problems of a silent host stay open. A problem of a domain
     /// service is resolved only once an instance is serving, because the service may be moving to another host, or all hosts may
     /// have given up on it.
-    private func isOutcomeUnknown(
-        _ trouble: AlertCondition, _ view: AlertLedger.View, _ placing: PlacementContext
+    private func isResolutionUnconfirmed(
+        _ trouble: AlertCondition, _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext
     ) -> Bool {
         guard trouble.kind.concernsService, let name = trouble.workload, placing.placer.specs[name] != nil
         else {
@@ -158,8 +164,8 @@ struct DomainHealthMonitor {
         return placing.works[name]?.shouldRun == true && !isProved
     }
 
-    private mutating func hasAllRecords(
-        _ view: AlertLedger.View, _ placing: PlacementContext, _ managers: DomainManagerKeys,
+    private mutating func hasLatestManagerRecords(
+        _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext, _ managers: DomainManagerKeys,
         at now: MonotonicTime
     ) -> Bool {
         var behind: [String: MonotonicTime] = [:]

@@ -13,26 +13,26 @@ import Workloads
 extension Runner {
     /// Signals a launcher to stop, and lets its callers move away first if the workload stays up.
     func stopGracefully(_ slot: Slot, _ process: pid_t) {
-        if remainsAvailable(slot.workload) {
+        if shouldRemainAvailable(slot.workload) {
             if instances.protocolLevel(of: process) >= LaunchProtocolLevel.leaving,
                 mesh_queue_signal(process, SIGTERM, LaunchProtocolLevel.leaveValue) == 0
             {
                 return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
             }
             // A launcher of an earlier release can't drain its callers, so only mark the instance as not ready.
-            if isServedByOthers(slot) { instances.reportReadiness(process, isReady: false) }
+            if isServedByOtherInstances(slot) { instances.reportReadiness(process, isReady: false) }
         }
         kill(process, SIGTERM)
     }
 
     /// Returns whether the workload is meant to remain available after one of its instances stops.
-    func remainsAvailable(_ name: WorkloadName) -> Bool {
+    func shouldRemainAvailable(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
         return placing.isMeantToRun(name) && placing.order(of: name)?.spec?.schedule.isSet == false
     }
 
-    private func isServedByOthers(_ slot: Slot) -> Bool {
+    private func isServedByOtherInstances(_ slot: Slot) -> Bool {
         let isHere = supervisor.instances(of: slot.workload).contains { other in
             other.slot != slot && other.isRunning && other.isReady
         }
@@ -48,11 +48,11 @@ extension InstanceSupervisor {
     }
 }
 
-extension InstanceLocator {
+extension LauncherFileLocator {
     /// Returns the launcher's `LaunchProtocolLevel`, or 0 if the launcher is of an earlier release or hasn't started yet.
     fileprivate func protocolLevel(of process: pid_t) -> UInt64 {
         guard
-            let record = path("launch", of: process).flatMap({
+            let record = instanceFilePath("launch", of: process).flatMap({
                 FileBytes.read($0, limit: 4096, followsLink: false)
             }),
             let protocolLevel = try? CBORFields(array: CBOR(canonical: record)).unsigned(3)

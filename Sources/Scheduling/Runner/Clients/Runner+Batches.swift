@@ -10,7 +10,7 @@ extension Runner {
     /// Validates, saves and applies a batch of deployment orders.
     ///
     /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
-    func commit(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerAnswer {
+    func commitOrderBatch(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerAnswer {
         guard let placing else {
             return .refused(
                 "this host is not part of a multi-host domain", fix: "add a host with mesh invite first")
@@ -28,24 +28,24 @@ extension Runner {
                 }
                 admitted.append(try validateOrder(bytes, to: placing, after: admitted.map(\.order)))
             }
-            for case .stageFormer(let bytes) in staged { _ = try placing.readFullOrder(bytes) }
-            try placing.save(admitted, at: MonotonicTime.current())
+            for case .stageFormer(let bytes) in staged { _ = try placing.decodeUnredactedOrder(bytes) }
+            try placing.saveOrderBatch(admitted, at: MonotonicTime.current())
             for request in staged {
-                if case .stage(let bytes, _) = request { try apply(bytes, placing) }
+                if case .stage(let bytes, _) = request { try applyOrder(bytes, placing) }
                 if case .stageFormer(let bytes) = request {
-                    try placing.acceptFormer(bytes, at: MonotonicTime.current())
+                    try placing.acceptPreviousOrder(bytes, at: MonotonicTime.current())
                 }
             }
-            if !admitted.isEmpty { converge(after: admitted.map(\.order), placing) }
+            if !admitted.isEmpty { reconcileAfterOrders(admitted.map(\.order), placing) }
             return .done
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
     /// Validates and applies a single deployment order.
-    func accept(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
+    func acceptOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
         let order: PlacementOrder = try validateOrder(bytes, to: placing, after: []).order
-        try apply(bytes, placing)
-        converge(after: [order], placing)
+        try applyOrder(bytes, placing)
+        reconcileAfterOrders([order], placing)
     }
 
     /// Validates an order without applying it.
@@ -60,7 +60,7 @@ extension Runner {
             case .run(let spec, let isStopped, _)? = PlacementOrder(accepted: bytes)?.subject
         {
             try enforceWorkloadLimit(earlier.compactMap(\.spec) + [spec])
-            if !isStopped { try requireHostNotDismissed() }
+            if !isStopped { try requireHostNotExcluded() }
         }
         do throws(RunnerFailure) { return try placing.validateOrder(bytes) } catch {
             history.recordRefusal(of: bytes, error)
@@ -68,15 +68,15 @@ extension Runner {
         }
     }
 
-    private func apply(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
+    private func applyOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
         let isFirst: Bool =
             PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
-        let order: PlacementOrder = try history.acceptAndRecord(bytes, placing, own: own)
+        let order: PlacementOrder = try history.acceptAndRecordOrder(bytes, placing, own: own)
         if placing.scope == .domain, isFirst, let spec = order.spec { transferToDomain(spec) }
     }
 
-    private func converge(after orders: [PlacementOrder], _ placing: PlacementContext) {
-        converge()
+    private func reconcileAfterOrders(_ orders: [PlacementOrder], _ placing: PlacementContext) {
+        reconcileInstances()
         guard placing.scope == .host else { return }
         // When an order for this host is applied again, restart its exited programs immediately.
         for case .run(let spec, false, _) in orders.map(\.subject) where !spec.schedule.isSet {
@@ -84,7 +84,7 @@ extension Runner {
             where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
                 && entry.placement.version == own.works[spec.workload]?.version
             {
-                execute(supervisor.restart(entry.slot, at: MonotonicTime.current()))
+                performSupervisorActions(supervisor.restart(entry.slot, at: MonotonicTime.current()))
             }
         }
     }
@@ -113,9 +113,10 @@ extension Runner {
             placement.scope = .domain
             try? files.forInstance(entry.slot.number).save(
                 entry.spec, isWanted: entry.isWanted, by: placement)
-            execute(
-                supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
+            performSupervisorActions(
+                supervisor.updateSpecWithoutRestart(
+                    entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
-        own.releaseToDomain(spec.workload)
+        own.releaseWorkloadToDomain(spec.workload)
     }
 }

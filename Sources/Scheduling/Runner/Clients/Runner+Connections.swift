@@ -8,9 +8,10 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    func serve(_ asking: ClientConnection, _ token: UInt64) {
+    func serveClient(_ asking: ClientConnection, _ token: UInt64) {
         var client = asking
-        guard let requests = client.readRequests(), requests.allSatisfy({ serve($0, &client, token) }) else {
+        guard let requests = client.readRequests(), requests.allSatisfy({ handleRequest($0, &client, token) })
+        else {
             let wasWatcher: Bool = clients.disconnect(client, token)
             // The host agent is one of the watchers, and its exit raises no other event. So record a change when a watcher or the
             // store's relay disconnects.
@@ -21,18 +22,22 @@ extension Runner {
             }
             return
         }
-        poller.replace(token, with: .client(client))
+        poller.replaceSource(of: token, with: .client(client))
     }
 
     /// Handles a request. Returns false if the connection should be closed.
-    private func serve(_ request: RunnerRequest, _ client: inout ClientConnection, _ token: UInt64) -> Bool {
+    private func handleRequest(_ request: RunnerRequest, _ client: inout ClientConnection, _ token: UInt64)
+        -> Bool
+    {
         switch request {
         case .relay:
             relay.attach(token)
             placing?.beginStoreSync()
         case .told(let key, let value):
-            if key != SharedStore.beatKey { quiescence.recordEvent() }
-            if relay.token == token { placing?.receive(key, value, at: MonotonicTime.current(), log) }
+            if key != DomainStoreState.beatKey { quiescence.recordEvent() }
+            if relay.token == token {
+                placing?.handleStoreEntry(key, value, at: MonotonicTime.current(), log)
+            }
         case .watch(let revision):
             return clients.addWatcher(token, after: revision)
                 || client.send(
@@ -44,23 +49,25 @@ extension Runner {
             // The limit allows a current and a previous order for each workload, and two more for its port relay.
             return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
-            history.attributeRequests(to: client.socket)
+            history.setRequestAuthor(socket: client.socket)
             // Notify the watchers now, because the response may show a state that changes again within this iteration of the
             // event loop.
             defer { clients.notifyWatchers(of: watchedState) }
-            guard request == .commit || request == .own(.commit) else { return client.send(answer(request)) }
+            guard request == .commit || request == .own(.commit) else {
+                return client.send(response(to: request))
+            }
             defer { client.staged = [] }
-            return client.send(commit(client.staged, to: request == .commit ? placing : own))
+            return client.send(commitOrderBatch(client.staged, to: request == .commit ? placing : own))
         }
         return true
     }
 
-    func watchedState() -> WatchedState {
+    func watchedState() -> RunnerStateSnapshot {
         let now = MonotonicTime.current()
         var instances: [ManagedWorkload] = instanceReports()
         for index in instances.indices { instances[index].duration = .seconds(0) }
-        return WatchedState(
-            instances: instances, own: WatchedState.Scope(own, at: now),
-            domain: placing.map { WatchedState.Scope($0, at: now) })
+        return RunnerStateSnapshot(
+            instances: instances, own: RunnerStateSnapshot.ScopeSnapshot(own, at: now),
+            domain: placing.map { RunnerStateSnapshot.ScopeSnapshot($0, at: now) })
     }
 }

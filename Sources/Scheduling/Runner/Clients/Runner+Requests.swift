@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    package func answer(_ request: RunnerRequest) -> RunnerAnswer {
+    package func response(to request: RunnerRequest) -> RunnerAnswer {
         do throws(RunnerFailure) {
             switch request {
             case .list: return .list(instanceReports())
@@ -25,9 +25,9 @@ extension Runner {
                 guard supervisor.kept[slot]?.isWanted == true else {
                     throw RunnerFailure("\(slot) is not running on this host", fix: "run mesh ps")
                 }
-                execute(supervisor.restart(slot, at: MonotonicTime.current()))
+                performSupervisorActions(supervisor.restart(slot, at: MonotonicTime.current()))
             case .takePart: if placing == nil { try joinDomain() }
-            case .own(let request): return try answer(request, own)
+            case .own(let request): return try response(to: request, in: own)
             // Outside a domain there are no domain workloads to list.
             case .placed where placing == nil: return .done
             default:
@@ -36,24 +36,24 @@ extension Runner {
                         "this host is not part of a multi-host domain",
                         fix: "add a host with mesh invite first")
                 }
-                return try answer(request, placing)
+                return try response(to: request, in: placing)
             }
             return .done
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
-    private func answer(_ request: RunnerRequest, _ placing: PlacementContext) throws(RunnerFailure)
+    private func response(to request: RunnerRequest, in placing: PlacementContext) throws(RunnerFailure)
         -> RunnerAnswer
     {
         let now = MonotonicTime.current()
         switch request {
-        case .place(let bytes): try accept(bytes, placing)
-        case .placeFormer(let bytes): try placing.acceptFormer(bytes, at: now)
-        case .order(let name): return .order(placing.bytes(of: PlacementOrder.key(of: name)))
-        case .formerOrder(let name): return .order(placing.formerOrders[PlacementOrder.key(of: name)])
+        case .place(let bytes): try acceptOrder(bytes, placing)
+        case .placeFormer(let bytes): try placing.acceptPreviousOrder(bytes, at: now)
+        case .order(let name): return .order(placing.encodedOrder(forKey: PlacementOrder.storeKey(of: name)))
+        case .formerOrder(let name): return .order(placing.formerOrders[PlacementOrder.storeKey(of: name)])
         case .orderAfter(let key):
-            return placing.order(after: key).map { .tell(key: $0.key, value: $0.value) } ?? .done
-        case .hosts: return .hosts(placing.hosts(at: now))
+            return placing.nextStoredOrder(afterKey: key).map { .tell(key: $0.key, value: $0.value) } ?? .done
+        case .hosts: return .hosts(placing.hostStatuses(at: now))
         case .placed: return .placed(placing.placedWorkloads(at: now))
         default:
             throw RunnerFailure("unknown request", fix: "install the same version of mesh and mesh-runner")
@@ -76,7 +76,7 @@ extension Runner {
     }
 
     private func submitLocalOrder(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
-        try accept(
+        try acceptOrder(
             PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).encodedUnsigned(), own
         )
     }

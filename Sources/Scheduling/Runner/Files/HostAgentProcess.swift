@@ -23,8 +23,8 @@ struct HostAgentProcess {
     /// Reaps the agent if it has exited, and starts it if it is needed.
     ///
     /// - Parameter domain: nil if this host isn't in a domain.
-    mutating func reconcile(
-        _ own: PlacementContext, _ domain: PlacementContext?, _ launch: Launch, at now: MonotonicTime
+    mutating func restartAgentIfNeeded(
+        _ own: PlacementContext, _ domain: PlacementContext?, _ launch: LauncherSpawner, at now: MonotonicTime
     ) {
         if let running = process, ChildProcess.reapIfEnded(running) != nil {
             process = nil
@@ -32,13 +32,13 @@ struct HostAgentProcess {
         }
         if let due = startsAt, due <= now { startsAt = nil }
         guard process == nil, startsAt == nil else { return }
-        var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasSites(own)
+        var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasHTTPSSites(own)
         if let domain, now >= nextCheckAt {
             nextCheckAt = now + .milliseconds(500)
             if !domain.placer.otherHostStatuses.isEmpty || HostAgentProcess.hasBackups(domain) {
                 isNeeded = true
             }
-            if HostAgentProcess.hasSites(domain) { isNeeded = true }
+            if HostAgentProcess.hasHTTPSSites(domain) { isNeeded = true }
         }
         if isNeeded { process = HostAgentProcess.start(launch) }
     }
@@ -54,16 +54,16 @@ struct HostAgentProcess {
         placing.works.values.contains { $0.placement.data.backup != nil }
     }
 
-    private static func hasSites(_ placing: PlacementContext) -> Bool {
+    private static func hasHTTPSSites(_ placing: PlacementContext) -> Bool {
         placing.works.values.contains { !$0.placement.sites.isEmpty || $0.workload == .sites }
     }
 
-    private static func start(_ launch: Launch) -> pid_t? {
+    private static func start(_ launch: LauncherSpawner) -> pid_t? {
         let paths = launch.files.paths
         let own = [
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
             "PATH=/usr/local/bin:/usr/bin:/bin",
         ]
-        return launch.run(mesh: ["host-agent"], with: own, parentDeathSignal: SIGKILL)
+        return launch.startMeshCommand(["host-agent"], with: own, parentDeathSignal: SIGKILL)
     }
 }

@@ -26,7 +26,7 @@ struct VolumeUsageTimes {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
         noted = noted.filter {
-            FileFacts.changeTime(directory(of: $0.key)) != nil || volumes.contains($0.key)
+            FileTimestamps.changeTime(directory(of: $0.key)) != nil || volumes.contains($0.key)
         }
         let bytes = CBOR.textKeyedMap(noted, as: CBOR.unsigned).encoded()
         // Errors such as a full disk are ignored, because the change time of the volume's directory gives nearly the same information.
@@ -40,7 +40,7 @@ struct VolumeUsageTimes {
         var times: [String: UInt64] = [:]
         for volume in volumes {
             // A volume that was filled manually after its last recorded use has a later change time on its directory.
-            let changed = inUse.contains(volume) ? nil : FileFacts.changeTime(directory(of: volume))
+            let changed = inUse.contains(volume) ? nil : FileTimestamps.changeTime(directory(of: volume))
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
         }
         return times
@@ -48,11 +48,12 @@ struct VolumeUsageTimes {
 
     /// Adds this host's named volumes, and its records of volumes and copies, to the facts for its host status.
     static func collectVolumeFacts(_ paths: MeshPaths, into facts: inout HostPlacer.LocalHostState) {
-        func names(_ directory: String) -> [String] {
+        func visibleEntryNames(_ directory: String) -> [String] {
             FileBytes.entryNames(inDirectory: directory).filter { !$0.hasPrefix(".") }
         }
         let directory = paths.volumesDirectory
-        let all = names(directory).flatMap { space in names("\(directory)/\(space)").map { "\(space)/\($0)" }
+        let all = visibleEntryNames(directory).flatMap { space in
+            visibleEntryNames("\(directory)/\(space)").map { "\(space)/\($0)" }
         }
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
@@ -66,15 +67,15 @@ struct VolumeUsageTimes {
                 .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }
         for volume in facts.volumes
-        where facts.details.record(of: volume) == nil
+        where facts.details.volumeRecord(of: volume) == nil
             && access(paths.generatedVolumeMarkerFile(of: volume), F_OK) == 0
         {
             facts.volumes.remove(volume)
         }
     }
 
-    static func lineages(_ paths: MeshPaths) -> [String: LineageRecord] {
-        var records: [String: LineageRecord] = [:]
+    static func readLineageRecords(_ paths: MeshPaths) -> [String: VolumeLineageRecord] {
+        var records: [String: VolumeLineageRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
             // Skip temporary files, whose names begin with a dot.
             for name in FileBytes.entryNames(inDirectory: "\(paths.lineageDirectory)/\(namespace)")
@@ -82,7 +83,7 @@ struct VolumeUsageTimes {
                 records["\(namespace)/\(name)"] = FileBytes.read(
                     "\(paths.lineageDirectory)/\(namespace)/\(name)"
                 )
-                .flatMap { try? LineageRecord(try CBOR(canonical: $0)) }
+                .flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
             }
         }
         return records
@@ -111,7 +112,7 @@ extension Limits {
     static let statusVolumesAsideMaximum = 200
 }
 
-private enum FileFacts {
+private enum FileTimestamps {
     /// Returns a file's ctime in seconds since 1970, without following a symlink, or nil if the file doesn't exist.
     static func changeTime(_ path: String) -> UInt64? {
         var status = stat()

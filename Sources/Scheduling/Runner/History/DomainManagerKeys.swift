@@ -8,13 +8,13 @@ import SystemIO
 import Workloads
 
 struct DomainManagerKeys {
-    private(set) var own: ManagerKey?
+    private(set) var own: ManagerSigningKey?
     /// The other hosts' verified records.
-    private(set) var records: [String: ManagerRecord] = [:]
+    private(set) var records: [String: ManagerAlertRecord] = [:]
     /// The unverified records as received. They are retained because a record can arrive before the trust bundle that contains
     /// its root.
     private var heard: [String: [UInt8]] = [:]
-    private var trust: OrderTrust?
+    private var trust: OrderVerifier?
 
     /// The managers' public keys, for which history and alert data is encrypted.
     var recipientKeys: [X25519PublicKey] {
@@ -25,11 +25,11 @@ struct DomainManagerKeys {
     /// Stores and verifies a manager's record.
     ///
     /// - Returns: the record if it is new and valid.
-    mutating func receiveRecord(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
+    mutating func receiveRecord(_ bytes: [UInt8], of host: String) -> ManagerAlertRecord? {
         guard heard[host] != bytes, WorkloadName.isDNSLabel(host),
             heard.values.reduce(bytes.count, { $0 + $1.count }) <= Limits.managerRecordsBytesMaximum
         else { return nil }
-        let record = verified(bytes, of: host)
+        let record = verifiedRecord(bytes, of: host)
         if let known = records[host] {
             guard let record, record.revision >= known.revision || record.sealKey != known.sealKey else {
                 return nil
@@ -40,8 +40,8 @@ struct DomainManagerKeys {
         return record
     }
 
-    private func verified(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
-        trust.flatMap { ManagerRecord(canonical: bytes, $0, at: WallTime.current()) }.flatMap {
+    private func verifiedRecord(_ bytes: [UInt8], of host: String) -> ManagerAlertRecord? {
+        trust.flatMap { ManagerAlertRecord(canonical: bytes, $0, at: WallTime.current()) }.flatMap {
             $0.host == host ? $0 : nil
         }
     }
@@ -50,21 +50,23 @@ struct DomainManagerKeys {
     ///
     /// - Returns: whether anything has changed.
     mutating func refreshTrust(_ placing: PlacementContext) -> Bool {
-        guard let current = try? placing.trust.current() else { return false }
+        guard let current = try? placing.trust.loadCurrent() else { return false }
         let before = records
         let certificate = own?.certificate
         let now = WallTime.current()
         let isNew = current != trust || records.values.contains { $0.certificate.notAfter <= now }
         trust = current
         if isNew {
-            for (host, bytes) in heard { records[host] = verified(bytes, of: host) }
+            for (host, bytes) in heard { records[host] = verifiedRecord(bytes, of: host) }
         }
-        own = ownKey(placing.paths.withCurrentDomain, current, isKnown: !isNew, at: now)
+        own = loadOwnKey(placing.paths.withCurrentDomain, current, mayReuseCached: !isNew, at: now)
         return records != before || own?.certificate != certificate
     }
 
-    private func ownKey(_ paths: MeshPaths, _ trust: OrderTrust, isKnown: Bool, at now: WallTime)
-        -> ManagerKey?
+    private func loadOwnKey(
+        _ paths: MeshPaths, _ trust: OrderVerifier, mayReuseCached isKnown: Bool, at now: WallTime
+    )
+        -> ManagerSigningKey?
     {
         for directory in [paths.policyKeyDirectory, paths.policyDirectory] {
             guard
@@ -78,7 +80,7 @@ struct DomainManagerKeys {
             guard let certificate = try? Certificate(canonical: bytes),
                 let seed = FileBytes.read(directory + "/placement.key", limit: 32, followsLink: false),
                 seed.count == 32,
-                let key = ManagerKey(SigningKeyPair(seed: seed), certificate, trust, at: now)
+                let key = ManagerSigningKey(SigningKeyPair(seed: seed), certificate, trust, at: now)
             else { continue }
             return key
         }

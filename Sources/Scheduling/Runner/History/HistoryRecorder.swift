@@ -10,7 +10,7 @@ import Workloads
 
 final class HistoryRecorder {
     private let paths: MeshPaths
-    private let files: HistoryFiles
+    private let files: HistoryPageStore
     /// Whether this is the first runner since the machine rebooted.
     private let hasBooted: Bool
     /// The socket of the request that is being answered.
@@ -20,12 +20,12 @@ final class HistoryRecorder {
     private var unhealthy: Set<pid_t> = []
     /// The number of recorded exits of each program of a multi-program launcher.
     private var programEnds: [pid_t: [String: UInt64]] = [:]
-    private var setbacks: Set<DeploymentSetback> = []
+    private var setbacks: Set<OrderProblemReport> = []
     private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
     /// Hosts that this host has recorded as lost.
     private var lost: Set<String> = []
 
-    init(paths: MeshPaths, files: HistoryFiles) {
+    init(paths: MeshPaths, files: HistoryPageStore) {
         self.paths = paths
         self.files = files
         let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
@@ -41,7 +41,7 @@ final class HistoryRecorder {
     }
 
     /// Sets the client socket whose peer is recorded as the author of the following changes.
-    func attributeRequests(to socket: Int32) { client = socket }
+    func setRequestAuthor(socket: Int32) { client = socket }
 
     func add(_ entry: HistoryEntry) { files.add(entry) }
 
@@ -62,7 +62,7 @@ final class HistoryRecorder {
     }
 
     /// Records an instance's start. `entry` must be the instance's state from before the start.
-    func recordStart(of entry: InstanceSupervisor.Kept) {
+    func recordStart(of entry: InstanceSupervisor.SupervisedInstance) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
             entry.spec.schedule.isSet && !entry.runsAgain
@@ -75,12 +75,15 @@ final class HistoryRecorder {
     ///
     /// - Parameter said: the program's last line of output.
     /// - Returns: the recorded text if the exit may raise an alert, otherwise nil.
-    func recordExit(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, said: String, isShuttingDown: Bool)
+    func recordExit(
+        _ end: LauncherExitResult, of entry: InstanceSupervisor.SupervisedInstance, said: String,
+        isShuttingDown: Bool
+    )
         -> String?
     {
         let slot: Slot = entry.slot
         // Record refused connections first, because they preceded the exit and may be its cause.
-        recordRefusedCalls()
+        recordRefusedConnections()
         let reason = entry.phase.process.flatMap { reasons.removeValue(forKey: $0) }
         var details = end.details
         if entry.phase.isEnding, entry.endsUnhealthy == nil, end != .expired {
@@ -110,7 +113,7 @@ final class HistoryRecorder {
     }
 
     /// Records that an instance started by the previous runner is no longer running.
-    func recordLoss(of slot: Slot) {
+    func recordVanishedInstance(_ slot: Slot) {
         let name = "\(slot.workload)"
         let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
         let last = files.journal.last {
@@ -122,13 +125,13 @@ final class HistoryRecorder {
     }
 
     /// Sets the reason to record when the instance exits.
-    func setStopReason(of entry: InstanceSupervisor.Kept?, _ reason: String) {
+    func setStopReason(of entry: InstanceSupervisor.SupervisedInstance?, _ reason: String) {
         guard let entry, case .running(let process, _) = entry.phase else { return }
         reasons[process] = reason
     }
 
     /// Records a move to this host, if another host has an assignment for the instance.
-    func recordArrival(of slot: Slot, _ placing: PlacementContext, at now: MonotonicTime) {
+    func recordMoveToThisHost(of slot: Slot, _ placing: PlacementContext, at now: MonotonicTime) {
         let placer = placing.placer
         let holders = placer.otherHostStatuses.filter { $0.assignments[slot] != nil }
         guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.placement.count != .eachHost,
@@ -157,18 +160,18 @@ final class HistoryRecorder {
     }
 
     /// Passes a deployment order from `mesh` to `placing`, and records the change or its rejection in the history.
-    func acceptAndRecord(_ bytes: [UInt8], _ placing: PlacementContext, own: PlacementContext)
+    func acceptAndRecordOrder(_ bytes: [UInt8], _ placing: PlacementContext, own: PlacementContext)
         throws(RunnerFailure)
         -> PlacementOrder
     {
         let given = PlacementOrder(accepted: bytes)
         var key = given?.key ?? ""
-        if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.key(ofHost: "") }
+        if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.storeKey(ofHost: "") }
         // A domain order may replace a local order.
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
         let author = OrderAuthor(at: client)
         do {
-            let order = try placing.accept(bytes, at: MonotonicTime.current())
+            let order = try placing.acceptOrder(bytes, at: MonotonicTime.current())
             if let entry = HistoryEntry(
                 order, after: former, by: author.user, with: author.command, at: WallTime.current()),
                 !entry.name.hasPrefix("mesh/")
@@ -188,7 +191,7 @@ final class HistoryRecorder {
         record(.refusal, Slot(name), "a deployment by \(user) was rejected: \(failure.what)")
     }
 
-    func recordSettings(_ receivers: [AlertReceiver]) {
+    func recordAlertSettingsChange(_ receivers: [AlertReceiver]) {
         let author = OrderAuthor(at: client)
         let list = receivers.isEmpty ? "none" : receivers.map(\.label).joined(separator: ", ")
         record(.change, "alerts changed by \(author.user): \(list)", details: ["by": author.user])
@@ -196,7 +199,7 @@ final class HistoryRecorder {
 
     // MARK: Instances
 
-    func recordHealth(_ supervisor: InstanceSupervisor) {
+    func recordHealthChanges(_ supervisor: InstanceSupervisor) {
         var unhealthy: Set<pid_t> = []
         for entry in supervisor.kept.values where !entry.watches.isEmpty {
             guard case .running(let process, _) = entry.phase, let health = entry.overallHealth else {
@@ -213,14 +216,14 @@ final class HistoryRecorder {
     }
 
     /// Records the exits of individual programs, which a multi-program launcher restarts itself.
-    func recordPrograms(
-        _ supervisor: InstanceSupervisor, _ instances: InstanceLocator,
-        onExit: (InstanceSupervisor.Kept, String) -> Void
+    func recordProgramExits(
+        _ supervisor: InstanceSupervisor, _ instances: LauncherFileLocator,
+        onExit: (InstanceSupervisor.SupervisedInstance, String) -> Void
     ) {
         var all: [pid_t: [String: UInt64]] = [:]
         for entry in supervisor.kept.values {
             guard case .running(let process, _) = entry.phase, supervisor.begun[process] != nil,
-                let path = instances.path(MeshPaths.programsName, of: process),
+                let path = instances.instanceFilePath(MeshPaths.programsName, of: process),
                 let programs = FileBytes.read(path, limit: 1 << 16, followsLink: false).flatMap({
                     ProgramStatus.decodeList($0)
                 })
@@ -228,11 +231,11 @@ final class HistoryRecorder {
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
                 // If a previous runner started the launcher, assume that the exits so far are already recorded.
-                let known = programEnds[process]?[program.name] ?? (isChild(process) ? 0 : ends)
+                let known = programEnds[process]?[program.name] ?? (isChildProcess(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }
                 let text =
-                    "program \(program.name) ended with \(ProcessEnd(waitStatus: status, said: "").text)"
+                    "program \(program.name) ended with \(LauncherExitResult(waitStatus: status, said: "").text)"
                 record(
                     .end, entry.slot, text, details: ["reason": "program", "program": program.name],
                     count: ends - known)
@@ -243,12 +246,12 @@ final class HistoryRecorder {
     }
 
     /// Whether a process is this runner's child.
-    private func isChild(_ process: pid_t) -> Bool {
+    private func isChildProcess(_ process: pid_t) -> Bool {
         var info = siginfo_t()
         return waitid(P_PID, id_t(process), &info, WEXITED | WNOHANG | WNOWAIT) == 0
     }
 
-    func recordRefusedCalls() {
+    func recordRefusedConnections() {
         let path = paths.refusedCallsFile
         guard access(path, F_OK) == 0, rename(path, path + ".taken") == 0 else { return }
         defer { unlink(path + ".taken") }
@@ -269,7 +272,7 @@ final class HistoryRecorder {
 
     // MARK: Placement events
 
-    func recordSetbacks(_ own: PlacementContext, _ placing: PlacementContext?) {
+    func recordOrderProblems(_ own: PlacementContext, _ placing: PlacementContext?) {
         let all = Set(own.facts.setbacks + (placing?.facts.setbacks ?? []))
         for setback in all.subtracting(setbacks) {
             let (text, output): (String, String) =
@@ -291,7 +294,7 @@ final class HistoryRecorder {
 
     /// Records why this host refuses workloads. A refusal for an unmet requirement is recorded only if no other host accepts the
     /// workload.
-    func recordRefusals(_ own: PlacementContext, _ placing: PlacementContext?) {
+    func recordWorkloadRefusals(_ own: PlacementContext, _ placing: PlacementContext?) {
         var all: [WorkloadName: HostStatus.Refusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
             for (name, refusal) in placing.placer.hostStatus.refusals
@@ -299,7 +302,7 @@ final class HistoryRecorder {
                 let isKnown = refusals[name] == refusal
                 guard
                     isKnown || refusal.kind == .failed
-                        || placing.placer.progress(of: name, in: placing.scope).state == .refused
+                        || placing.placer.rolloutProgress(of: name, in: placing.scope).state == .refused
                 else { continue }
                 all[name] = refusal
                 guard !isKnown else { continue }
@@ -317,7 +320,9 @@ final class HistoryRecorder {
 
     /// Records lost and recovered hosts. To avoid duplicates, a loss is recorded only by the first host by name among the live
     /// hosts that keep a history.
-    func recordLosses(_ lost: Set<String>, _ view: AlertLedger.View, _ placing: PlacementContext) {
+    func recordLostAndRecoveredHosts(
+        _ lost: Set<String>, _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext
+    ) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)
             if view.living[host] != nil {
@@ -336,7 +341,7 @@ extension WorkloadName {
     var isMeshOwn: Bool { IdentityPattern.meshOwn.matches(self) }
 }
 
-extension ProcessEnd {
+extension LauncherExitResult {
     /// The exit status without the program's output.
     fileprivate var summary: String {
         if case .exited(let code, _) = self { "exit code \(code)" } else { text }

@@ -8,27 +8,28 @@ import SystemIO
 import Workloads
 
 final class HostMonitor {
-    private let instances: InstanceLocator
+    private let instances: LauncherFileLocator
     let history: HistoryRecorder
     let alerts: AlertDispatcher
-    private let files: HistoryFiles
-    private var troubles: HostTroubles
+    private let files: HistoryPageStore
+    private var troubles: HostAlertDetector
     private var managers = DomainManagerKeys()
     private var readers: [X25519PublicKey] = []
     private var polledAt: MonotonicTime?
 
-    init(host: String, launch: Launch, poller: EventPoller, instances: InstanceLocator) {
+    init(host: String, launch: LauncherSpawner, poller: EventPoller, instances: LauncherFileLocator) {
         self.instances = instances
         let paths: MeshPaths = launch.files.paths
-        files = HistoryFiles(paths)
+        files = HistoryPageStore(paths)
         history = HistoryRecorder(paths: paths, files: files)
         alerts = AlertDispatcher(launch: launch, poller: poller, history: history)
-        troubles = HostTroubles(paths, known: alerts.troubles.filter { $0.host == host })
+        troubles = HostAlertDetector(paths, known: alerts.troubles.filter { $0.host == host })
     }
 
     /// Records an instance's exit. `entry` is its state before the exit.
-    func recordExit(
-        _ end: ProcessEnd, of entry: InstanceSupervisor.Kept?, said: String = "", isShuttingDown: Bool
+    func recordInstanceExit(
+        _ end: LauncherExitResult, of entry: InstanceSupervisor.SupervisedInstance?, said: String = "",
+        isShuttingDown: Bool
     ) {
         guard let entry,
             let text = history.recordExit(end, of: entry, said: said, isShuttingDown: isShuttingDown)
@@ -37,48 +38,51 @@ final class HostMonitor {
     }
 
     /// Raises an alert for a job that the run ledger lists as failed.
-    func reportFailedRun(_ end: ProcessEnd, of entry: InstanceSupervisor.Kept, at now: MonotonicTime) {
+    func reportFailedRun(
+        _ end: LauncherExitResult, of entry: InstanceSupervisor.SupervisedInstance, at now: MonotonicTime
+    ) {
         troubles.services.recordExit(entry, end, "ended with \(end.text)", at: now)
     }
 
     func nextDeadline(_ placing: PlacementContext?, isQuiescent: Bool, at now: MonotonicTime)
         -> MonotonicTime?
     {
-        let next = files.nextDeadline(isShared: placing?.isSynced(at: now) == true)
+        let next = files.nextDeadline(hasSharedStore: placing?.isSynced(at: now) == true)
         return .earlier(
-            .earlier(next, nextPoll(placing, isQuiescent: isQuiescent, at: now)), alerts.nextDeadline)
+            .earlier(next, nextPollTime(placing, isQuiescent: isQuiescent, at: now)), alerts.nextDeadline)
     }
 
-    private func nextPoll(_ placing: PlacementContext?, isQuiescent: Bool, at now: MonotonicTime)
+    private func nextPollTime(_ placing: PlacementContext?, isQuiescent: Bool, at now: MonotonicTime)
         -> MonotonicTime
     {
         let isWatchful: Bool = placing == nil ? alerts.hasReceivers : !isQuiescent
         return polledAt.map { $0 + Limits.troubleDuration * (isWatchful ? 1 : 5) } ?? now
     }
 
-    func update(
+    func updateHistoryAndAlerts(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
         isQuiescent: Bool,
         isDismissed: Bool, at now: MonotonicTime
     ) {
-        let isNew = alerts.readSettings()
-        if isNew { history.recordSettings(alerts.receivers) }
-        if isNew || nextPoll(placing, isQuiescent: isQuiescent, at: now) <= now {
+        let isNew = alerts.reloadSettingsIfChanged()
+        if isNew { history.recordAlertSettingsChange(alerts.receivers) }
+        if isNew || nextPollTime(placing, isQuiescent: isQuiescent, at: now) <= now {
             pollConditions(supervisor, own, placing, at: now)
         }
-        history.recordHealth(supervisor)
-        history.recordRefusedCalls()
-        history.recordSetbacks(own, placing)
+        history.recordHealthChanges(supervisor)
+        history.recordRefusedConnections()
+        history.recordOrderProblems(own, placing)
         troubles.services.updateHealth(supervisor, at: now)
-        files.save(at: now)
+        files.saveChangedPages(at: now)
         if let placing { processDomainUpdates(placing, at: now) }
         if isDismissed {
-            alerts.suspend()
+            alerts.suspendAlerting()
         } else {
             let host: String = (placing ?? own).host
-            alerts.update(troubles.all(on: host), on: host, placing, managers, at: now)
+            alerts.updateAndDeliverAlerts(
+                troubles.allConditions(on: host), on: host, placing, managers, at: now)
         }
-        files.save(at: now)
+        files.saveChangedPages(at: now)
         guard let placing, placing.isSynced(at: now) else { return }
         if readers != managers.recipientKeys {
             readers = managers.recipientKeys
@@ -95,16 +99,16 @@ final class HostMonitor {
             files.beginStoreSync(at: now)
             readers = []
             alerts.markNeedsPublishing()
-            refreshManagers(placing)
+            refreshManagerKeys(placing)
         }
-        for (key, value) in placing.reports.takeInbox() {
+        for (key, value) in placing.reports.takeQueuedEntries() {
             if key.hasPrefix(HistoryPage.keyPrefix) {
                 files.receivePage(key, value, as: placing.host, managers.own?.seal, at: now)
-            } else if case let host = String(key.dropFirst(ManagerRecord.keyPrefix.count)),
+            } else if case let host = String(key.dropFirst(ManagerAlertRecord.keyPrefix.count)),
                 host != placing.host,
                 let record = managers.receiveRecord(value, of: host), let key = managers.own
             {
-                alerts.merge(record, key)
+                alerts.mergeManagerRecord(record, key)
             }
         }
     }
@@ -115,9 +119,11 @@ final class HostMonitor {
         at now: MonotonicTime
     ) {
         polledAt = now
-        refreshManagers(placing)
+        refreshManagerKeys(placing)
         let host: String = (placing ?? own).host
-        for (trouble, isOver) in troubles.detectChanges(as: host, [own, placing].compactMap { $0 }, at: now) {
+        for (trouble, isOver) in troubles.detectChanges(
+            onHost: host, [own, placing].compactMap { $0 }, at: now)
+        {
             let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"
             let name = trouble.workload == nil ? "" : trouble.name
             files.add(
@@ -125,17 +131,19 @@ final class HostMonitor {
                     .trouble, name, text, details: ["trouble": trouble.kind.rawValue], at: WallTime.current())
             )
         }
-        history.recordPrograms(supervisor, instances) { troubles.services.recordProgramExit($0, $1, at: now) }
-        history.recordRefusals(own, placing)
+        history.recordProgramExits(supervisor, instances) {
+            troubles.services.recordProgramExit($0, $1, at: now)
+        }
+        history.recordWorkloadRefusals(own, placing)
     }
 
-    private func refreshManagers(_ placing: PlacementContext?) {
+    private func refreshManagerKeys(_ placing: PlacementContext?) {
         guard let placing else {
             managers = DomainManagerKeys()
             return
         }
         guard managers.refreshTrust(placing), let key = managers.own else { return }
-        for record in managers.records.values { alerts.merge(record, key) }
+        for record in managers.records.values { alerts.mergeManagerRecord(record, key) }
         alerts.markNeedsPublishing()
     }
 }

@@ -17,11 +17,11 @@ final class ImagePrefetcher {
         var due = MonotonicTime(nanoseconds: 0)
     }
 
-    private let launch: Launch
+    private let launch: LauncherSpawner
     private let poller: EventPoller
     private var fetches: [WorkloadName: ImageFetch] = [:]
 
-    init(launch: Launch, poller: EventPoller) {
+    init(launch: LauncherSpawner, poller: EventPoller) {
         self.launch = launch
         self.poller = poller
     }
@@ -48,7 +48,7 @@ final class ImagePrefetcher {
             } else {
                 placing.facts.unprepared.remove(name)
             }
-            if !isMissing, let spec { placing.facts.obstacles[name] = placing.ineligibilityReason(to: spec) }
+            if !isMissing, let spec { placing.facts.obstacles[name] = placing.ineligibilityReason(for: spec) }
             placing.isOutdated = true
         }
         fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
@@ -58,7 +58,7 @@ final class ImagePrefetcher {
         for name in placing.facts.unprepared {
             var fetch = fetches[name] ?? ImageFetch()
             if fetch.failures >= Limits.failuresBeforeMove {
-                placing.refuse(
+                placing.markIneligible(
                     name, because: "cannot pull the image; see \(launch.files.paths.runnerLog) there")
             }
             // If the instance is moving, its new host pulls the image.
@@ -68,8 +68,8 @@ final class ImagePrefetcher {
             }
             let words = ["image", "pull"] + missingImages(of: spec)
             if !isLeaving,
-                let process = launch.runInProcessGroup(
-                    mesh: words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
+                let process = launch.startMeshCommandInNewGroup(
+                    words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
             {
                 fetch.process = process
                 let pidfd = mesh_pidfd_open(process)
@@ -80,7 +80,7 @@ final class ImagePrefetcher {
     }
 
     /// Reaps the pull and schedules a retry, which `updateMissingImages` cancels if the images have arrived.
-    func handleExit(_ name: WorkloadName) {
+    func handlePullExit(for name: WorkloadName) {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         ChildProcess.wait(for: process)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)

@@ -12,36 +12,39 @@ extension Runner {
     /// Frees a slot for a new version by moving its instance to a spare slot, if that instance may keep serving meanwhile.
     ///
     /// - Returns: true only for a rollback, in which the still running old instance was moved back into the slot.
-    func vacateSlot(
-        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
+    func vacateSlotOrRollBack(
+        _ slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
         _ placing: PlacementContext,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
         guard slot.number == 0, let entry = supervisor.kept[slot], entry.placement.scope == placement.scope,
-            let spare = supervisor.freeExtraSlot(of: slot.workload)
+            let spare = supervisor.unusedExtraInstanceSlot(for: slot.workload)
         else { return false }
-        guard let predecessor = supervisor.predecessor(of: slot.workload) else {
+        guard let predecessor = supervisor.outgoingInstance(of: slot.workload) else {
             if entry.isRunning, entry.isReady, entry.overallHealth?.state != .unhealthy,
-                placing.placer.hasRoomForOverlap(slot.workload), mayRun(spec, beside: entry.spec),
-                move(slot, to: spare)
+                placing.placer.hasRoomForSecondInstance(slot.workload),
+                mayRunConcurrently(spec, with: entry.spec),
+                moveInstance(from: slot, to: spare)
             {
                 log("\(slot) keeps serving while the new version starts")
             }
             return false
         }
         guard predecessor.placement.version == placement.version else {
-            if !mayRun(spec, beside: predecessor.spec) { stop(predecessor, isStop: false, at: now) }
+            if !mayRunConcurrently(spec, with: predecessor.spec) {
+                stopInstance(predecessor, keepsRecord: false, at: now)
+            }
             return false
         }
-        guard move(slot, to: spare), let failed = supervisor.kept[spare] else { return false }
-        stop(failed, isStop: false, at: now)
-        guard move(predecessor.slot, to: slot) else { return false }
-        try store(spec, as: slot.number, by: placement)
-        execute(supervisor.update(slot, to: spec, by: placement, at: now))
+        guard moveInstance(from: slot, to: spare), let failed = supervisor.kept[spare] else { return false }
+        stopInstance(failed, keepsRecord: false, at: now)
+        guard moveInstance(from: predecessor.slot, to: slot) else { return false }
+        try saveInstanceFiles(spec, number: slot.number, placement: placement)
+        performSupervisorActions(supervisor.updateSpecWithoutRestart(slot, to: spec, by: placement, at: now))
         return true
     }
 
-    private func mayRun(_ new: WorkloadSpec, beside old: WorkloadSpec) -> Bool {
+    private func mayRunConcurrently(_ new: WorkloadSpec, with old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
         // A program outside an image may need exclusive use of any host file. Run two versions together only if the disruption
@@ -59,7 +62,7 @@ extension Runner {
 
     /// Moves an instance and its files to another slot number, without affecting its running program. Returns false if a config
     /// reload is pending or the directory can't be renamed.
-    private func move(_ slot: Slot, to other: Slot) -> Bool {
+    private func moveInstance(from slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),
             rename(
@@ -68,9 +71,9 @@ extension Runner {
         else { return false }
         let changes = files.paths.managedImageChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
-        supervisor.renumber(slot, to: other)
-        launchWatcher.renumber(slot, to: other)
-        checks.renumber(slot, to: other)
+        supervisor.moveInstance(from: slot, to: other)
+        launchWatcher.moveWatches(from: slot, to: other)
+        checks.moveChecks(from: slot, to: other)
         return true
     }
 }

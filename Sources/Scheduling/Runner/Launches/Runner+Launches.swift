@@ -12,7 +12,7 @@ import Workloads
 extension Runner {
     func adoptRunningInstances() {
         var restored: Set<WorkloadName> = []
-        for known in files.load(printError: log) {
+        for known in files.loadInstances(printError: log) {
             let name = known.spec.workload
             let isWithoutOrder =
                 known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
@@ -20,49 +20,51 @@ extension Runner {
                 own.createLocalOrder(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
-                adopt(known, by: placement)
+                adoptStoredInstance(known, by: placement)
                 continue
             }
             let placement = InstanceSupervisor.Placement(
                 .host, epoch: 1, version: known.spec.versionHash(restartCount: 0))
             try? files.forInstance(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
-            adopt(known, by: placement)
+            adoptStoredInstance(known, by: placement)
         }
         guard own.works[WorkloadName.domainStore]?.shouldRun == true else { return }
-        strandedChanges.load(supervisor)
+        strandedChanges.findLeftoverChanges(supervisor)
         do throws(RunnerFailure) { placing = try PlacementContext(domain: files.paths, log: log) } catch {
             log("\(error)")
         }
     }
 
-    private func adopt(_ known: ManagedFiles.StoredInstance, by placement: InstanceSupervisor.Placement) {
+    private func adoptStoredInstance(
+        _ known: ManagedInstanceFiles.StoredInstance, by placement: InstanceSupervisor.Placement
+    ) {
         let name = Slot(known.spec.workload, known.number)
         let files = files.forInstance(known.number)
-        let record = LaunchRecord.running(by: files.launchRecordPath(name.workload))
+        let record = LauncherProcessRecord.readIfProcessIsRunning(at: files.launchRecordPath(name.workload))
         let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
         let process = pidfd >= 0 ? record?.process : nil
-        if let process { launchWatcher.watchLaunch(name, process: process, pidfd: pidfd) }
+        if let process { launchWatcher.watchLauncher(name, process: process, pidfd: pidfd) }
         if process != nil { volumeUses.recordUse(known.spec.volumes, at: WallTime.current()) }
-        if process == nil { history.recordLoss(of: name) }
-        let end = process == nil ? files.storedExit(of: name.workload) : nil
+        if process == nil { history.recordVanishedInstance(name) }
+        let end = process == nil ? files.storedExitStatus(of: name.workload) : nil
         // Don't restart instances that the domain had placed here, because another host may be running them by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
             return files.remove(name.workload)
         }
-        execute(
-            supervisor.adopt(
+        performSupervisorActions(
+            supervisor.adoptInstance(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
                 since: process == nil ? nil : record?.startTime, end: end, at: MonotonicTime.current()))
-        schedule(known.spec, since: files.scheduleTime(of: name.workload))
+        trackSchedule(of: known.spec, since: files.lastScheduleCheckTime(of: name.workload))
     }
 
-    func execute(_ orders: [InstanceSupervisor.Action]) {
+    func performSupervisorActions(_ orders: [InstanceSupervisor.Action]) {
         for order in orders {
             switch order {
-            case .start(let name): start(name)
-            // A draining launcher has no program to stop, and `LaunchWatcher` applies the stop timeout.
+            case .start(let name): startInstance(name)
+            // A draining launcher has no program to stop, and `LauncherWatcher` applies the stop timeout.
             case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
@@ -71,28 +73,28 @@ extension Runner {
                 launch.forInstance(name.number).discardImageChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if supervisor.instances(of: name.workload).isEmpty {
-                    admission.finishRemoval(of: name.workload, own, placing)
+                    admission.finishWorkloadRemoval(of: name.workload, own, placing)
                     timetable.setSchedule(
-                        Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
+                        Schedule(), of: name.workload, at: WallTime.current(), TimeZones.utcOffsetSeconds)
                 }
             case .check(let name, let process, let question):
-                startCheck(ActiveChecks.Key(slot: name, question: question), process)
+                startHealthCheck(RunningHealthChecks.Key(slot: name, question: question), process)
             case .abandonCheck(let name, let question):
-                checks.remove(ActiveChecks.Key(slot: name, question: question))
+                checks.remove(RunningHealthChecks.Key(slot: name, question: question))
             case .tell(_, let process, let isReady): instances.reportReadiness(process, isReady: isReady)
             case .end(let name, let process, let program):
-                programStops.stop(program, of: name, process, supervisor)
+                programStops.stopProgram(program, of: name, process, supervisor)
             }
         }
     }
 
-    private func start(_ name: Slot) {
+    private func startInstance(_ name: Slot) {
         guard let entry = supervisor.kept[name] else { return }
         var spec = entry.spec
         do throws(RunnerFailure) {
             if IdentityPattern.meshOwn.matches(name.workload) {
                 // The programs of mesh's own workloads are in this executable's directory.
-                let own = try RunnerProgram.ownPath()
+                let own = try RunnerProgram.ownExecutablePath()
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
             if name.workload == WorkloadName.domainStore { try relay.prepareStoreStart() }
@@ -100,15 +102,15 @@ extension Runner {
                 try files.forInstance(name.number).save(spec, isWanted: true, by: entry.placement)
             }
             spec.environment +=
-                try leases.prepareLaunch(of: name, placing) + launchVariables(of: entry)
-                + launchWatcher.makeExitNotice(for: name)
-            recordRunStart(of: entry)
+                try leases.writeLeaseFileForLaunch(of: name, placing) + launchVariables(of: entry)
+                + launchWatcher.createExitNoticeFIFO(for: name)
+            recordJobRunStart(of: entry)
             files.forInstance(name.number).recordExitStatus(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
-            let process = try launch.forInstance(name.number).start(
-                spec, isPlaced: entry.placement.scope == .domain,
-                hasOthers: others.contains { $0.phase.process != nil }
-                    || launchWatcher.mayHaveOrphan(of: name.workload, at: MonotonicTime.current()))
+            let process = try launch.forInstance(name.number).startLauncher(
+                spec, isDomainOrder: entry.placement.scope == .domain,
+                hasOtherInstances: others.contains { $0.phase.process != nil }
+                    || launchWatcher.mayHaveOrphanedSidecar(of: name.workload, at: MonotonicTime.current()))
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
                 let failure = RunnerFailure("cannot watch the launcher process", code: errno)
@@ -118,41 +120,43 @@ extension Runner {
             history.recordStart(of: entry)
             supervisor.recordStart(name, process: process, at: MonotonicTime.current())
             volumeUses.recordUse(spec.volumes, at: WallTime.current())
-            launchWatcher.watchLaunch(name, process: process, pidfd: pidfd)
+            launchWatcher.watchLauncher(name, process: process, pidfd: pidfd)
         } catch {
             log("\(name): \(error)")
-            monitor.recordExit(
+            monitor.recordInstanceExit(
                 .notStarted(error.description), of: supervisor.kept[name], isShuttingDown: shutdown.isActive)
-            recordRunExit(.notStarted(error.description), of: name)
-            execute(supervisor.recordExit(name, .notStarted(error.description), at: MonotonicTime.current()))
+            reopenJobRunIfInterrupted(.notStarted(error.description), of: name)
+            performSupervisorActions(
+                supervisor.recordExit(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
 
-    func handleExit(_ name: Slot, _ process: pid_t) {
+    func handleLauncherExit(_ name: Slot, _ process: pid_t) {
         checks.removeAll(of: name)
-        leases.handleExit(of: name, at: MonotonicTime.current(), restart: restart)
+        leases.handleInstanceExit(of: name, at: MonotonicTime.current(), restart: restartInstance)
         programStops.removeAll(of: process)
-        reloads.remove(name)
-        instances.forget(process)
+        reloads.cancelReload(for: name)
+        instances.removeCachedPath(of: process)
         volumeUses.recordUse(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         supervisor.begun[process] = nil
-        admission.enqueueExamination(of: supervisor.kept[name], .use)
+        admission.enqueueVolumeCheck(of: supervisor.kept[name], .use)
         // The wait fails for a launcher started by a previous runner, because it isn't a child of this process.
         let status: Int32 =
             launchWatcher.draining[process]?.waitStatus
             ?? ChildProcess.wait(for: process, statusIfNoChild: -1)
         let isChild: Bool = status >= 0
-        if !isChild || ProcessEnd(waitStatus: status, said: "") == .killed(signal: SIGKILL) {
+        if !isChild || LauncherExitResult(waitStatus: status, said: "") == .killed(signal: SIGKILL) {
             launchWatcher.noteKilledLauncher(of: name.workload, at: MonotonicTime.current())
         }
-        let said = LaunchOutput.lastOutput(of: name.workload, files.forInstance(name.number))
+        let said = LauncherOutputFile.lastOutputLine(of: name.workload, files.forInstance(name.number))
         let isLate: Bool = supervisor.kept[name]?.run.isLate == true
-        let end: ProcessEnd =
-            isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
+        let end: LauncherExitResult =
+            isLate ? .expired : isChild ? LauncherExitResult(waitStatus: status, said: said) : .unseen
         if case .running? = supervisor.kept[name]?.phase { log("\(name) exited: \(end.text)") }
-        monitor.recordExit(end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
-        recordRunExit(end, of: name)
-        execute(supervisor.recordExit(name, end, at: MonotonicTime.current()))
+        monitor.recordInstanceExit(
+            end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
+        reopenJobRunIfInterrupted(end, of: name)
+        performSupervisorActions(supervisor.recordExit(name, end, at: MonotonicTime.current()))
         // Store the final exit status, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.forInstance(name.number).recordExitStatus(isLate ? SIGKILL : status, of: name.workload)
@@ -161,32 +165,33 @@ extension Runner {
 
     /// Restarts a running instance regardless of its `restart` policy, and logs the reason. Does nothing if the instance is
     /// stopped or stopping.
-    func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
+    func restartInstance(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("stopping \(slot): \(reason)")
-        execute(supervisor.restart(slot, at: now))
+        performSupervisorActions(supervisor.restart(slot, at: now))
     }
 
     /// Restarts the instances with `restart: always` whose launchers haven't recreated their runtime directories. Launchers of an
     /// earlier release or another user can't do so. Without the directory, an instance gets no health checks and isn't paused for
     /// snapshots.
-    func restartUnreachableLaunches(at now: MonotonicTime) {
+    func restartUnreachableLaunchers(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {
             guard let process = entry.phase.process, supervisor.lasting.contains(process) else { continue }
-            instances.forget(process)
+            instances.removeCachedPath(of: process)
             if instances.commandSocketPath(of: process) == nil {
-                restart(entry.slot, because: "its directory in \(files.paths.runtime) was removed", at: now)
+                restartInstance(
+                    entry.slot, because: "its directory in \(files.paths.runtime) was removed", at: now)
             }
         }
     }
 
     /// Returns the environment variables that pass the launcher those parts of its deployment order that aren't in the config.
-    private func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
+    private func launchVariables(of entry: InstanceSupervisor.SupervisedInstance) -> [String] {
         let spec: WorkloadSpec = entry.spec
         var mounts: [Mount] = spec.mounts
         for index in mounts.indices
-        where mounts[index].files.flatMap({ placing?.hasOriginalDirectory($0) }) != true {
+        where mounts[index].files.flatMap({ placing?.hasOriginalProjectDirectory($0) }) != true {
             mounts[index].files?.path = ""
         }
         var variables: [String] = [mounts.environmentEntry].compactMap { $0 }
@@ -210,7 +215,7 @@ extension Runner {
 
     // MARK: Health
 
-    private func startCheck(_ name: ActiveChecks.Key, _ process: pid_t) {
+    private func startHealthCheck(_ name: RunningHealthChecks.Key, _ process: pid_t) {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         checks.remove(name)
         do throws(RunnerFailure) {
@@ -222,17 +227,17 @@ extension Runner {
             guard !FileBytes.isLocked(files.paths.pauseMarkerFile(ofLauncher: process)) else {
                 throw RunnerFailure("the program is paused for a snapshot", fix: "")
             }
-            checks.add(try RunningCheck(wanted, of: name.slot, process, at: path), as: name)
+            checks.add(try RunningHealthCheck(wanted, of: name.slot, process, at: path), as: name)
         } catch {
-            execute(
+            performSupervisorActions(
                 supervisor.recordCheckResult(
                     name.slot, process: process, of: name.question, .notAsked(error.description),
                     at: MonotonicTime.current()))
         }
     }
 
-    func handleCheckEvent(_ name: ActiveChecks.Key) {
-        guard let (process, answer) = checks.poll(name) else { return }
+    func handleCheckEvent(_ name: RunningHealthChecks.Key) {
+        guard let (process, answer) = checks.pollCheckResult(name) else { return }
         let was = supervisor.kept[name.slot]?.watches[name.question]?.health
         let orders = supervisor.recordCheckResult(
             name.slot, process: process, of: name.question, answer, at: MonotonicTime.current())
@@ -244,6 +249,6 @@ extension Runner {
                 "\(name.slot)\(program.isEmpty ? "" : " (\(program))") is \(word)\(health.state)"
                     + (health.reason.isEmpty ? "" : ": \(health.reason)"))
         }
-        execute(orders)
+        performSupervisorActions(orders)
     }
 }

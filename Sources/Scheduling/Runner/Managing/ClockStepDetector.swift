@@ -13,7 +13,7 @@ struct ClockStepDetector {
     private var offset: Int64?
 
     /// If the wall clock has stepped, immediately retries the launchers that failed to start their programs.
-    mutating func retryAfterClockStep(at now: Now, for supervisor: inout InstanceSupervisor) {
+    mutating func retryLaunchesIfClockStepped(at now: Now, for supervisor: inout InstanceSupervisor) {
         let before: Int64? = offset
         let present: Int64 = now.wall.milliseconds - Int64(now.monotonic.nanoseconds / 1_000_000)
         offset = present
@@ -30,7 +30,7 @@ struct ClockStepDetector {
     }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     /// Whether the instance should run, and its last launcher exited with code 125, which means that the program wasn't started.
     fileprivate var isAwaitingLaunchRetry: Bool {
         guard case .idle = phase, case .exited(code: 125, _)? = lastEnd else { return false }

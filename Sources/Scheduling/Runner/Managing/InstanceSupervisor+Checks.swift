@@ -50,20 +50,20 @@ extension WorkloadSpec {
     }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     package var health: HealthTracker? { watches[.health] }
     package var readiness: HealthTracker? { watches[.readiness] }
 
     /// Whether the instance is ready to receive connections, according to its readiness checks.
     package var isReady: Bool {
-        func isWell(_ watch: HealthTracker?) -> Bool { watch?.health.state == .healthy }
+        func isHealthy(_ watch: HealthTracker?) -> Bool { watch?.health.state == .healthy }
         switch spec.readiness {
         case nil: return true
-        case .healthy?, .check?: if !isWell(readiness ?? health) { return false }
+        case .healthy?, .check?: if !isHealthy(readiness ?? health) { return false }
         case .programs?: break
         }
         return watches.allSatisfy { question, watch in
-            if case .readinessOf = question { isWell(watch) } else { true }
+            if case .readinessOf = question { isHealthy(watch) } else { true }
         }
     }
 
@@ -75,10 +75,10 @@ extension InstanceSupervisor.Kept {
             guard var other = watch?.health else { continue }
             if !other.reason.isEmpty { other.reason = "\(check.program): \(other.reason)" }
             let order: [ManagedWorkload.Health.State] = [.healthy, .starting, .unhealthy]
-            func rank(_ health: ManagedWorkload.Health?) -> Int {
+            func severity(_ health: ManagedWorkload.Health?) -> Int {
                 health.flatMap { order.firstIndex(of: $0.state) } ?? -1
             }
-            if rank(other) > rank(worst) { worst = other }
+            if severity(other) > severity(worst) { worst = other }
         }
         return worst
     }

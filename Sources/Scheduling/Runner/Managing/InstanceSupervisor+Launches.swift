@@ -7,7 +7,7 @@ import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    struct LaunchStates {
+    struct InstanceStateReport {
         var all: [Slot: HostPlacer.LocalInstance] = [:]
         /// When the state of an instance next changes through the passage of time alone.
         var next: MonotonicTime?
@@ -18,11 +18,11 @@ extension InstanceSupervisor {
     /// - Parameters:
     ///   - reloading: the slots whose sidecars have yet to confirm a new config.
     ///   - recording: the workloads whose volumes are still being examined.
-    func launchStates(
-        in scope: OrderScope, reloading: Set<Slot> = [], recording: Set<WorkloadName> = [],
+    func instanceStates(
+        in scope: OrderScope, reloading: Set<Slot> = [], recordingVolumes recording: Set<WorkloadName> = [],
         at now: MonotonicTime
-    ) -> LaunchStates {
-        var launches = LaunchStates()
+    ) -> InstanceStateReport {
+        var launches = InstanceStateReport()
         // Withhold the `settled` flag while a config reload is unconfirmed, or while the previous version's instance is still present.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtraInstance {
@@ -30,7 +30,8 @@ extension InstanceSupervisor {
                 epoch: entry.placement.epoch, version: entry.placement.version, standing: .starting)
             switch entry.phase {
             case .running(let process, let since):
-                let next = describe(running: entry, begun: begun[process], since: since, &launch, at: now)
+                let next = fillInRunningState(
+                    of: entry, programStart: begun[process], since: since, &launch, at: now)
                 launches.next = .earlier(launches.next, next)
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
@@ -41,7 +42,7 @@ extension InstanceSupervisor {
                 launch.standing = .ending
             // A stopped instance isn't reported. The supervisor retains it only for display, and for its changes to its image's files.
             case .idle where !entry.isWanted: continue
-            case .idle(let due): describe(idle: entry, startsAgain: due != nil, &launch)
+            case .idle(let due): fillInIdleState(of: entry, willRestart: due != nil, &launch)
             }
             launches.all[entry.slot] = launch
         }
@@ -49,8 +50,8 @@ extension InstanceSupervisor {
     }
 
     /// Fills in `launch` for a running instance, and returns when its state must next be evaluated.
-    private func describe(
-        running entry: Kept, begun: MonotonicTime?, since: MonotonicTime,
+    private func fillInRunningState(
+        of entry: SupervisedInstance, programStart begun: MonotonicTime?, since: MonotonicTime,
         _ launch: inout HostPlacer.LocalInstance,
         at now: MonotonicTime
     ) -> MonotonicTime? {
@@ -81,7 +82,9 @@ extension InstanceSupervisor {
         return settled > now ? settled : launch.isOnTrial ? proved : nil
     }
 
-    private func describe(idle entry: Kept, startsAgain: Bool, _ launch: inout HostPlacer.LocalInstance) {
+    private func fillInIdleState(
+        of entry: SupervisedInstance, willRestart startsAgain: Bool, _ launch: inout HostPlacer.LocalInstance
+    ) {
         let text = entry.lastEnd?.text ?? ""
         guard !startsAgain else {
             launch.signs = entry.failures > 0 ? .ended : []

@@ -9,29 +9,29 @@ import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    func predecessor(of name: WorkloadName) -> Kept? {
+    func outgoingInstance(of name: WorkloadName) -> SupervisedInstance? {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
 
     /// Moves an instance to another slot, without starting or stopping anything.
-    mutating func renumber(_ slot: Slot, to other: Slot) {
+    mutating func moveInstance(from slot: Slot, to other: Slot) {
         guard var entry = kept.removeValue(forKey: slot) else { return }
         entry.slot = other
         kept[other] = entry
     }
 
     /// Stops the old instances whose successors have passed their trial, have completed, or no longer exist.
-    mutating func stopReplacedPredecessors(at now: MonotonicTime) -> [Action] {
+    mutating func stopReplacedInstances(at now: MonotonicTime) -> [Action] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
-            let successor = launchStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]
+            let successor = instanceStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]
             let isProved = successor.map {
                 $0.standing == .ready && !$0.isOnTrial || $0.standing == .completed
             }
-            return isProved ?? true ? stopAndRemove(entry.slot, at: now) : []
+            return isProved ?? true ? stopAndRemoveInstance(entry.slot, at: now) : []
         }
     }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     var isPredecessor: Bool { isExtraInstance && !spec.schedule.isSet }
 }

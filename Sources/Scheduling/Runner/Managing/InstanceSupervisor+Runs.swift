@@ -49,13 +49,13 @@ extension InstanceSupervisor {
     /// - Parameter age: the time since the run's first attempt.
     /// - Returns: the run's final result if the instance has just taken it over from the record, and otherwise nil.
     mutating func applyRunRecord(
-        _ record: RunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
-    ) -> ProcessEnd? {
+        _ record: JobRunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
+    ) -> LauncherExitResult? {
         guard var entry = kept[slot], entry.run.followsDomain, entry.isWanted,
             case .idle(let due) = entry.phase
         else { return nil }
         defer { kept[slot] = entry }
-        guard let end = ProcessEnd(record) else {
+        guard let end = LauncherExitResult(record) else {
             entry.run.failures = record.failures
             if let deadline = entry.spec.job.deadline, entry.run.endsAt == nil {
                 entry.run.endsAt =
@@ -76,7 +76,7 @@ extension InstanceSupervisor {
     }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     /// When the job's run is aborted unless it has finished; nil if no deadline applies.
     var deadline: MonotonicTime? {
         switch phase {
@@ -94,13 +94,15 @@ extension InstanceSupervisor.Kept {
 
     /// Returns whether the job's deadline and retry limit allow another attempt after this exit. The retry limit doesn't apply if
     /// the launcher couldn't start the program.
-    func mayRetry(after end: ProcessEnd, at now: MonotonicTime) -> Bool {
+    func mayRetry(after end: LauncherExitResult, at now: MonotonicTime) -> Bool {
         guard run.endsAt.map({ now < $0 }) ?? true else { return false }
         return !end.isProgramResult || spec.job.retries.map { run.failures < $0 } ?? true
     }
 
     /// Counts the exit against the retry limit, and returns when the next attempt begins, or nil if there is none.
-    mutating func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
+    mutating func countExitAndScheduleRetry(after end: LauncherExitResult, at now: MonotonicTime)
+        -> MonotonicTime?
+    {
         let startsAgain: Bool =
             switch spec.restart {
             case .never: false
@@ -120,7 +122,7 @@ extension InstanceSupervisor.Kept {
     }
 
     /// The state of the run for the domain's run record; nil if there is nothing to record.
-    var runState: RunRecord.State? {
+    var runState: JobRunRecord.State? {
         guard !run.followsDomain || lastEnd == .expired, !isExtraInstance, !spec.schedule.isSet else {
             return nil
         }
@@ -142,9 +144,9 @@ extension InstanceSupervisor.Kept {
     }
 }
 
-extension ProcessEnd {
+extension LauncherExitResult {
     /// Converts a run record into its result. Returns nil if the run is still open and may be started.
-    fileprivate init?(_ record: RunRecord) {
+    fileprivate init?(_ record: JobRunRecord) {
         switch record.state {
         case .open: return nil
         case .begun: self = .lost(host: record.host)

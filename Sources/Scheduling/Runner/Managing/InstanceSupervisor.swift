@@ -62,14 +62,14 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    package struct Kept: Sendable {
+    package struct SupervisedInstance: Sendable {
         package internal(set) var slot: Slot
         @Boxed package internal(set) var spec: WorkloadSpec
         package fileprivate(set) var placement: Placement
         /// Whether the instance should run; false once it has been stopped.
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
-        package internal(set) var lastEnd: ProcessEnd?
+        package internal(set) var lastEnd: LauncherExitResult?
         /// The checks of the running process.
         package fileprivate(set) var watches: [CheckKind: HealthTracker] = [:]
         package fileprivate(set) var isForgotten = false
@@ -86,7 +86,7 @@ package struct InstanceSupervisor: Sendable {
         var changedAt: MonotonicTime
     }
 
-    package internal(set) var kept: [Slot: Kept] = [:]
+    package internal(set) var kept: [Slot: SupervisedInstance] = [:]
     /// When each launcher's program was first seen running, by the launcher's process ID.
     package var begun: [Int32: MonotonicTime] = [:]
     /// The launchers whose program was still running after `Limits.startedDuration`.
@@ -98,7 +98,7 @@ package struct InstanceSupervisor: Sendable {
 
     package init() {}
 
-    func instances(of workload: WorkloadName) -> [Kept] {
+    func instances(of workload: WorkloadName) -> [SupervisedInstance] {
         kept.values.filter { $0.slot.workload == workload }.sorted { $0.slot < $1.slot }
     }
 
@@ -110,7 +110,7 @@ package struct InstanceSupervisor: Sendable {
     ) -> [Action] {
         let slot = Slot(spec.workload, number)
         guard var entry = kept[slot] else {
-            kept[slot] = Kept(
+            kept[slot] = SupervisedInstance(
                 slot: slot, spec: spec, placement: placement, isWanted: true,
                 phase: .idle(due: spec.schedule.isSet ? nil : now), changedAt: now)
             return []
@@ -128,7 +128,7 @@ package struct InstanceSupervisor: Sendable {
     }
 
     /// Applies a spec change that needs no restart to an instance.
-    package mutating func update(
+    package mutating func updateSpecWithoutRestart(
         _ slot: Slot, to spec: WorkloadSpec, by placement: Placement, at now: MonotonicTime
     ) -> [Action] {
         guard var entry = kept[slot] else { return [] }
@@ -152,15 +152,15 @@ package struct InstanceSupervisor: Sendable {
     ///   - process: the instance's launcher, if it is still running.
     ///   - since: when that launcher started.
     ///   - end: the result of the last run, if the instance isn't to be restarted after it.
-    package mutating func adopt(
+    package mutating func adoptInstance(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
-        since: MonotonicTime? = nil, end: ProcessEnd? = nil, at now: MonotonicTime
+        since: MonotonicTime? = nil, end: LauncherExitResult? = nil, at now: MonotonicTime
     ) -> [Action] {
         let slot = Slot(spec.workload, number)
         let phase: Phase =
             process.map { .running(process: $0, since: now) }
             ?? .idle(due: isWanted && end == nil && !spec.schedule.isSet ? now : nil)
-        kept[slot] = Kept(
+        kept[slot] = SupervisedInstance(
             slot: slot, spec: spec, placement: placement, isWanted: isWanted, phase: phase,
             lastEnd: process == nil ? end : nil,
             watches: process == nil ? [:] : spec.makeHealthTrackers(at: now),
@@ -184,7 +184,7 @@ package struct InstanceSupervisor: Sendable {
         return applyDesiredState(entry, at: now)
     }
 
-    package mutating func stopAndRemove(_ name: Slot, at now: MonotonicTime) -> [Action] {
+    package mutating func stopAndRemoveInstance(_ name: Slot, at now: MonotonicTime) -> [Action] {
         guard var entry = kept[name] else { return [] }
         entry.isWanted = false
         entry.isForgotten = true
@@ -209,7 +209,8 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    private mutating func applyDesiredState(_ changed: Kept, at now: MonotonicTime) -> [Action] {
+    private mutating func applyDesiredState(_ changed: SupervisedInstance, at now: MonotonicTime) -> [Action]
+    {
         var entry = changed
         let name = entry.slot
         if entry.isForgotten, entry.phase.process == nil {
@@ -260,7 +261,9 @@ package struct InstanceSupervisor: Sendable {
     }
 
     /// Records that a launcher has exited or couldn't be started, and schedules the restart, if any.
-    package mutating func recordExit(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Action] {
+    package mutating func recordExit(_ name: Slot, _ end: LauncherExitResult, at now: MonotonicTime)
+        -> [Action]
+    {
         guard var entry = kept[name] else { return [] }
         entry.run.isLate = false
         let wasUnhealthy = entry.endsUnhealthy
@@ -275,23 +278,23 @@ package struct InstanceSupervisor: Sendable {
         switch entry.phase {
         case .ending(_, let since, _) where wasUnhealthy != nil && entry.isWanted:
             entry.failures = now - since >= Limits.restartPauseMaximum ? 1 : entry.failures + 1
-            entry.phase = .idle(due: entry.nextStart(after: .unhealthy(""), at: now))
+            entry.phase = .idle(due: entry.countExitAndScheduleRetry(after: .unhealthy(""), at: now))
         case .ending where end != .expired:
             entry.phase = .idle(due: entry.startsImmediately ? now : nil)
             entry.run.reset()
         case .running(_, let since) where now - since >= Limits.restartPauseMaximum:
             entry.failures = 1
-            entry.phase = .idle(due: entry.nextStart(after: end, at: now))
+            entry.phase = .idle(due: entry.countExitAndScheduleRetry(after: end, at: now))
         case .running, .idle, .ending:
             entry.failures += 1
-            entry.phase = .idle(due: entry.nextStart(after: end, at: now))
+            entry.phase = .idle(due: entry.countExitAndScheduleRetry(after: end, at: now))
         }
         let isOver = entry.isExtraInstance && entry.phase == .idle(due: nil)
         kept[name] = isOver ? nil : entry
         return isOver ? [.remove(name)] : []
     }
 
-    mutating func checkHealthNow(of slot: Slot, at now: MonotonicTime) {
+    mutating func makeHealthCheckDue(of slot: Slot, at now: MonotonicTime) {
         kept[slot]?.watches[.health]?.resetBackoff(at: now)
     }
 
@@ -338,7 +341,7 @@ package struct InstanceSupervisor: Sendable {
                 orders.append(.signal(name, process: process, isLast: true))
             case .running(let process, _)?:
                 for (question, _) in kept[name]?.spec.configuredChecks ?? [] {
-                    orders += advanceCheck(name, process, of: question, at: now)
+                    orders += startOrTimeOutCheck(name, process, of: question, at: now)
                 }
             default: continue
             }
@@ -346,7 +349,7 @@ package struct InstanceSupervisor: Sendable {
         return orders
     }
 
-    private mutating func advanceCheck(
+    private mutating func startOrTimeOutCheck(
         _ name: Slot, _ process: Int32, of question: CheckKind, at now: MonotonicTime
     ) -> [Action] {
         guard let watch = kept[name]?.watches[question], watch.next <= now else { return [] }
@@ -373,11 +376,11 @@ package struct InstanceSupervisor: Sendable {
     private func mayStart(_ slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     var isRunning: Bool { if case .running = phase { true } else { false } }
 
     /// Returns the instance's state, for display.
-    package func report(at now: MonotonicTime) -> ManagedWorkload {
+    package func statusReport(at now: MonotonicTime) -> ManagedWorkload {
         var duration = now - changedAt
         let state: ManagedWorkload.State
         switch phase {

@@ -11,7 +11,7 @@ final class CDIDeviceCache {
     private var answers: [String: CDIContainerEdits] = [:]
 
     /// Returns why a device is unavailable on this host, or nil if it is available.
-    func unavailabilityReason(to name: String, _ paths: MeshPaths) -> String? {
+    func unavailabilityReason(ofDevice name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceDirectories.flatMap { directory in
             FileBytes.entryNames(inDirectory: directory).sorted().map { file -> String in
                 var status = stat()
@@ -32,7 +32,9 @@ final class CDIDeviceCache {
     }
 
     private static func queryDevice(_ name: String) -> CDIContainerEdits? {
-        guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/") else { return nil }
+        guard let own = try? RunnerProgram.ownExecutablePath(), let slash = own.lastIndex(of: "/") else {
+            return nil
+        }
         let words: [String] = [own[...slash] + "mesh", CDIContainerEdits.subcommand, name]
         return ChildProcess(words, descriptors: [.null(0)]).runCapturingOutput(upTo: .max)
             .flatMap { CDIContainerEdits(canonical: $0.bytes) }

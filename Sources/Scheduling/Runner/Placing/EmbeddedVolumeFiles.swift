@@ -39,7 +39,7 @@ final class EmbeddedVolumeFiles {
 
     /// Finds the volumes that a previous runner wrote from orders. They are recognized by name, because only a runner gives such
     /// names to regular files.
-    func load(_ supervisor: InstanceSupervisor) {
+    func findGeneratedVolumes(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in
             FileBytes.entryNames(inDirectory: "\(directory)/\(namespace)").filter(
@@ -57,8 +57,9 @@ final class EmbeddedVolumeFiles {
 
     /// Deletes the volumes that were written from orders and are no longer referenced, so that old secrets don't stay on disk. An
     /// order that is applied again brings its files again.
-    func removeUnused(_ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?)
-    {
+    func removeUnusedGeneratedVolumes(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?
+    ) {
         // Wait while an instance is stopping, because its program may still read its old files.
         guard !volumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
             return
@@ -109,7 +110,7 @@ final class EmbeddedVolumeFiles {
                     "\(directory) is not a directory", fix: "remove it with mesh volume remove")
             }
         }
-        try withRunnerFailure(
+        try mappingFileErrorToRunnerFailure(
             FileBytes.replace(path, with: file.content) { draft in
                 if isRoot { fchown(draft, file.user, file.group) }
                 return fchmod(draft, mode) == 0

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 final class GatewayReconciler {
-    private let instances: InstanceLocator
+    private let instances: LauncherFileLocator
     /// Whether orders have changed since the gateway's order was written.
     private var isOutdated = true
     /// Stopped or removed workloads whose local instances are still closing their connections.
@@ -22,7 +22,7 @@ final class GatewayReconciler {
     private var seen: (version: UInt64?, process: Int32?)?
     private var seenAt = MonotonicTime(nanoseconds: 0)
 
-    init(instances: InstanceLocator) {
+    init(instances: LauncherFileLocator) {
         self.instances = instances
     }
 
@@ -73,17 +73,18 @@ final class GatewayReconciler {
                 GatewayConfigBuilder.workloadSpec(forGateway: wanted), isStopped: false, at: now)
         }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
-        _ = try? own.accept(removal.encodedUnsigned(), at: now)
+        _ = try? own.acceptOrder(removal.encodedUnsigned(), at: now)
     }
 
     /// Adds the state of the gateway's ports to this host's status, so that `mesh apply` on any host can see whether they are open.
-    func reportPorts(_ supervisor: InstanceSupervisor, _ domain: PlacementContext, at now: MonotonicTime) {
+    func reportPortStatus(_ supervisor: InstanceSupervisor, _ domain: PlacementContext, at now: MonotonicTime)
+    {
         let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
         let isNew = self.seen.map { $0 != seen } ?? true
         guard isNew || nextCheckAt.map({ $0 <= now }) == true else { return }
         let tried =
-            entry?.phase.process.flatMap { instances.path(GatewayPortStatus.fileName, of: $0) }
+            entry?.phase.process.flatMap { instances.instanceFilePath(GatewayPortStatus.fileName, of: $0) }
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? CBOR(canonical: $0) }.map(GatewayPortStatus.decodeList) ?? []
         let ports = (entry?.spec.decodedConfiguration?.publish ?? []).map { line in
@@ -103,10 +104,10 @@ final class GatewayReconciler {
     }
 }
 
-extension InstanceLocator {
+extension LauncherFileLocator {
     /// Returns whether the process is a gateway's launcher, which has no program, and its sidecar accepts requests.
-    func isOpenGateway(_ process: pid_t) -> Bool {
-        guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
-        return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true
+    func isGatewayAcceptingRequests(_ process: pid_t) -> Bool {
+        guard let socket = instanceFilePath(MeshPaths.adminSocketName, of: process) else { return false }
+        return access(socket, F_OK) == 0 && runningConfiguration(of: process)?.isGateway == true
     }
 }

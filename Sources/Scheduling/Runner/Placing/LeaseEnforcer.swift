@@ -39,25 +39,30 @@ final class LeaseEnforcer {
     }
 
     /// Returns the slots that may not start now, because their lease isn't held or is about to expire.
-    func blockedSlots(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime)
+    func slotsWithoutLease(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
+    )
         -> [Slot]
     {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
         return supervisor.kept.keys.filter { slot in
             leases.needed[slot.workload] != nil
-                && leases.deadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalInterval } != true
+                && leases.leaseDeadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalInterval }
+                    != true
         }
     }
 
     /// Writes the lease file, and returns the environment variables that point the launcher to it.
-    func prepareLaunch(of slot: Slot, _ placing: PlacementContext?) throws(RunnerFailure) -> [String] {
+    func writeLeaseFileForLaunch(of slot: Slot, _ placing: PlacementContext?) throws(RunnerFailure)
+        -> [String]
+    {
         let path = paths.leaseFile(of: slot)
         guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
             unlink(path)
             return []
         }
-        let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
-        try withRunnerFailure(
+        let deadline = leases.leaseDeadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
+        try mappingFileErrorToRunnerFailure(
             FileBytes.replace(path, with: LeaseDeadlineFile.encodeDeadline(deadline), isDurable: false))
         leaseDeadlines[slot] = deadline
         return ["\(LeaseDeadlineFile.variableName)=\(path)"]
@@ -73,7 +78,7 @@ final class LeaseEnforcer {
 
     /// Removes an exited instance's lease file, and calls `restart` if the lease had expired. Must run before the supervisor
     /// records the exit, so that an expired lease doesn't count as a failure.
-    func handleExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
+    func handleInstanceExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
         if deadline <= now { restart(slot, "its lease expired", now) }
         leaseDeadlines[slot] = nil
@@ -81,7 +86,7 @@ final class LeaseEnforcer {
     }
 
     private func enforceLease(
-        on entry: InstanceSupervisor.Kept, _ placing: PlacementContext, at now: MonotonicTime,
+        on entry: InstanceSupervisor.SupervisedInstance, _ placing: PlacementContext, at now: MonotonicTime,
         restart: Restart
     ) {
         guard let process = entry.phase.process else { return }
@@ -90,11 +95,11 @@ final class LeaseEnforcer {
         guard let needed = placing.leases.needed[name] else {
             // The lease is no longer needed: `takeover` was switched off, or the workload was removed and gets its usual time to stop.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
-                writeDeadline(slot, deadline: LeaseDeadlineFile.never)
+                writeLeaseDeadline(slot, deadline: LeaseDeadlineFile.never)
             }
             return
         }
-        let deadline = placing.leases.deadline(of: name)
+        let deadline = placing.leases.leaseDeadline(of: name)
         guard let written = leaseDeadline(of: slot) else {
             return restart(slot, "it was started without a lease", now)
         }
@@ -106,9 +111,9 @@ final class LeaseEnforcer {
                 slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
             kill(process, SIGKILL)
         } else if written == LeaseDeadlineFile.never {
-            writeDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)
+            writeLeaseDeadline(slot, deadline: deadline ?? now + Limits.leaseDuration)
         } else if let deadline, deadline > written {
-            writeDeadline(slot, deadline: deadline)
+            writeLeaseDeadline(slot, deadline: deadline)
         }
     }
 
@@ -121,7 +126,7 @@ final class LeaseEnforcer {
     }
 
     /// Rewrites the lease file in place, which works even on a full disk.
-    private func writeDeadline(_ slot: Slot, deadline: MonotonicTime) {
+    private func writeLeaseDeadline(_ slot: Slot, deadline: MonotonicTime) {
         let file = open(paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }
         if pwrite(file, LeaseDeadlineFile.encodeDeadline(deadline), LeaseDeadlineFile.bytes, 0)

@@ -9,14 +9,16 @@ import SystemIO
 import Workloads
 
 extension PlacementContext {
-    func domainFacts(_ supervisor: InstanceSupervisor, _ uses: VolumeUsageTimes, at now: MonotonicTime)
+    func collectLocalHostState(
+        _ supervisor: InstanceSupervisor, _ uses: VolumeUsageTimes, at now: MonotonicTime
+    )
         -> HostPlacer.LocalHostState
     {
         if let due = store?.nextCheckAt, due <= now {
-            refreshFacts(at: now)
-            frozenReaders.markDirectories(supervisor, self)
+            rescanLocalHostState(at: now)
+            frozenReaders.markSnapshotDirectories(supervisor, self)
             for name in Set(supervisor.kept.keys.map(\.workload)) {
-                refreshVolumeWriters(of: name, supervisor)
+                refreshVolumeWriteStatus(of: name, supervisor)
             }
         }
         var facts = facts
@@ -36,22 +38,22 @@ extension PlacementContext {
     }
 
     /// Rescans volumes, keys, images and programs, which may have been installed or removed.
-    private func refreshFacts(at now: MonotonicTime) {
+    private func rescanLocalHostState(at now: MonotonicTime) {
         store?.nextCheckAt = now + Limits.obstacleDuration
         facts.details.operates = PlacementContext.deployableNamePatterns(paths.withCurrentDomain)
         VolumeUsageTimes.collectVolumeFacts(paths, into: &facts)
-        refreshLineages()
+        refreshVolumeLineages()
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {
-            facts.obstacles[spec.workload] = ineligibilityReason(to: spec)
-            refreshImages(of: spec)
+            facts.obstacles[spec.workload] = ineligibilityReason(for: spec)
+            refreshImageAvailability(of: spec)
         }
-        facts.details.filesOf = namespacesWithFiles(specs)
+        facts.details.filesOf = namespacesWithProjectFiles(specs)
     }
 
     /// Notes in the status whether this host has the spec's images.
-    func refreshImages(of spec: WorkloadSpec) {
+    func refreshImageAvailability(of spec: WorkloadSpec) {
         facts.details.imagesOf.remove(spec.workload)
         facts.details.needsRegistry.remove(spec.workload)
         let names: [ImageName] = spec.imageNames
@@ -66,7 +68,7 @@ extension PlacementContext {
         }
     }
 
-    func refreshVolumeWriters(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
+    func refreshVolumeWriteStatus(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
         if supervisor.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {
@@ -90,8 +92,8 @@ extension PlacementContext {
 
     /// Reads this host's lineage records (the history of its volumes' data) into its status. Also tells the leases which volumes
     /// are blocked here, so that this host gives up their leases.
-    func refreshLineages() {
-        let lineages: [String: LineageRecord] = VolumeUsageTimes.lineages(paths)
+    func refreshVolumeLineages() {
+        let lineages: [String: VolumeLineageRecord] = VolumeUsageTimes.readLineageRecords(paths)
         guard lineages != facts.details.lineages else { return }
         facts.details.lineages = lineages
         isOutdated = true
@@ -101,7 +103,7 @@ extension PlacementContext {
 
     /// Returns the home hosts of the volumes that a spec uses without being pinned to them (untied volumes), according to other
     /// workloads' orders.
-    func homes(ofUntied spec: WorkloadSpec) -> [String: Set<String>] {
+    func homeHostsOfUnpinnedVolumes(of spec: WorkloadSpec) -> [String: Set<String>] {
         let owners = works.values.filter {
             !$0.homeHost.isEmpty && $0.workload.namespace == spec.workload.namespace
                 && $0.workload != spec.workload
@@ -117,8 +119,10 @@ extension PlacementContext {
     }
 
     /// Returns whether the order refers to a removed host that had the same name as this host.
-    func isAboutReplacedHost(_ order: PlacementOrder) -> Bool {
-        PlacementContext.issuerCertificate(paths).map { order.isAboutFormerMachine(of: $0.signingKey.keyID) }
+    func concernsPreviousMachine(_ order: PlacementOrder) -> Bool {
+        PlacementContext.issuerCertificate(paths).map {
+            order.concernsPreviousMachine(currentIssuerKeyID: $0.signingKey.keyID)
+        }
             ?? false
     }
 
@@ -126,12 +130,12 @@ extension PlacementContext {
 
     /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
     /// the files captured by `mesh apply`.
-    func hasOriginalDirectory(_ files: ArchivedProjectDirectory) -> Bool {
+    func hasOriginalProjectDirectory(_ files: ArchivedProjectDirectory) -> Bool {
         files.host == host && !FileBytes.entryNames(inDirectory: files.path).isEmpty
     }
 
-    func refreshLiveFiles(of spec: WorkloadSpec) {
-        if spec.projectDirectories.contains(where: hasOriginalDirectory) {
+    func refreshProjectMountStatus(of spec: WorkloadSpec) {
+        if spec.projectDirectories.contains(where: hasOriginalProjectDirectory) {
             facts.withLiveFiles.insert(spec.workload)
         } else {
             facts.withLiveFiles.remove(spec.workload)
@@ -139,7 +143,7 @@ extension PlacementContext {
     }
 
     /// Returns the namespaces whose most recently applied project files are on this host.
-    func namespacesWithFiles(_ specs: [WorkloadSpec]) -> Set<String> {
+    func namespacesWithProjectFiles(_ specs: [WorkloadSpec]) -> Set<String> {
         Set(
             AppliedFilesArchive.latestByNamespace(in: specs).filter {
                 access(paths.projectArchivePath($0.value.digest), F_OK) == 0

@@ -14,16 +14,17 @@ import Workloads
 
 extension PlacementContext {
     /// Recomputes a workload's fallback after its current or previous order has changed.
-    func refreshFallback(of key: String) {
+    func refreshRollbackOrder(forKey key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil
-        guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? decodeAndVerify(bytes),
+        guard hasRollbackOrder(for: order), let bytes = formerOrders[key],
+            let fallback = try? decodeAndVerify(bytes),
             fallback.key == key
         else { return }
         fallbacks[name] = fallback
     }
 
-    func hasFallback(_ order: PlacementOrder) -> Bool {
+    func hasRollbackOrder(for order: PlacementOrder) -> Bool {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
@@ -32,31 +33,31 @@ extension PlacementContext {
     ) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
-                !placer.hasProvedNewestVersion(name),
+                !placer.isNewestVersionProvenStable(name),
                 WallTime.current() < fallback.issuedAt + Limits.trialDuration
             else {
                 fallbacks[name] = nil
                 continue
             }
             guard let version = works[name]?.version,
-                let cause = supervisor.failure(of: name, in: scope, by: version)
+                let cause = supervisor.failureCause(of: name, in: scope, version: version)
             else {
                 continue
             }
             log("rolling back \(name) to its previous version")
             files.saveOrScheduleRetry(bytes, as: fallback.key, at: now)
-            store?.write(fallback.key, bytes)
-            install(fallback, bytes)
-            storeFormer(failed.bytes, of: fallback.key, at: now)
-            facts.setbacks.append(DeploymentSetback(name, version: version, cause))
+            store?.enqueueWrite(fallback.key, bytes)
+            activateOrder(fallback, bytes)
+            storePreviousOrder(failed.bytes, forKey: fallback.key, at: now)
+            facts.setbacks.append(OrderProblemReport(name, version: version, cause))
         }
     }
 }
 
 extension InstanceSupervisor {
     /// Returns the cause if an instance of this version has failed or is unhealthy, otherwise nil.
-    fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64)
-        -> DeploymentSetback
+    fileprivate func failureCause(of name: WorkloadName, in scope: OrderScope, version: UInt64)
+        -> OrderProblemReport
         .Cause?
     {
         for entry in instances(of: name)

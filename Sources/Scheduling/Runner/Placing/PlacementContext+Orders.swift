@@ -8,16 +8,16 @@ import SystemIO
 import Workloads
 
 extension PlacementContext {
-    func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
+    func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.storeKey(of: name)]?.order }
 
     /// Returns the current or previous order that follows `key`, in the sort order of the shared store's keys.
-    func order(after key: String) -> (key: String, value: [UInt8])? {
-        allKeys.filter { $0 > key }.min().flatMap { next in bytes(of: next).map { (next, $0) } }
+    func nextStoredOrder(afterKey key: String) -> (key: String, value: [UInt8])? {
+        allKeys.filter { $0 > key }.min().flatMap { next in encodedOrder(forKey: next).map { (next, $0) } }
     }
 
     var allKeys: [String] { orders.keys + formerOrders.keys.map { PlacementOrder.formerPrefix + $0 } }
 
-    func bytes(of key: String) -> [UInt8]? {
+    func encodedOrder(forKey key: String) -> [UInt8]? {
         guard key.hasPrefix(PlacementOrder.formerPrefix) else { return orders[key]?.bytes }
         return formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))]
     }
@@ -26,21 +26,21 @@ extension PlacementContext {
 
     /// Validates a deployment order, and returns it in the form in which it would be stored.
     func validateOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
-        var order = try readFullOrder(bytes)
+        var order = try decodeUnredactedOrder(bytes)
         // Store a local host order without the host's name, so that it survives a rename of the host.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
         }
         let known = orders[order.key]
-        let isChange = known.map { order.changesSpec(of: $0.order) } ?? false
+        let isChange = known.map { order.hasDifferentSpec(from: $0.order) } ?? false
         if let known, scope == .domain, known.order.issuedAt >= order.issuedAt,
-            !isSignedByInvalidKey(known.bytes)
+            !isSignedByRevokedKey(known.bytes)
         {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
         // Reuse the stored timestamp if the spec is unchanged, so that a stop changes only one byte of the file.
-        if let known, scope == .host, !isChange, !hasFallback(known.order) {
+        if let known, scope == .host, !isChange, !hasRollbackOrder(for: known.order) {
             order.issuedAt = known.order.issuedAt
         }
         return (order, scope == .host ? order.encodedUnsigned() : bytes)
@@ -48,7 +48,8 @@ extension PlacementContext {
 
     /// Writes those orders of a batch that start a workload. If one can't be written, the files already written are reverted to
     /// the current orders.
-    func save(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime) throws(RunnerFailure)
+    func saveOrderBatch(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime)
+        throws(RunnerFailure)
     {
         var saved: [String] = []
         for (order, bytes) in batch {
@@ -68,31 +69,31 @@ extension PlacementContext {
     }
 
     @discardableResult
-    func accept(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
+    func acceptOrder(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
         let (order, bytes): (PlacementOrder, [UInt8]) = try validateOrder(given)
         let known = orders[order.key]
-        let isChange: Bool = known.map { order.changesSpec(of: $0.order) } ?? false
+        let isChange: Bool = known.map { order.hasDifferentSpec(from: $0.order) } ?? false
         switch order.subject {
         case .remove(let name) where scope == .host:
             removeOrders(name)
-            apply(order, isNew: true)
+            updatePlacerInputs(from: order, isSubmittedHere: true)
             return order
         case .run(_, false, _), .host: try files.save(bytes, as: order.key)
         case .run, .remove: files.saveOrScheduleRetry(bytes, as: order.key, at: now)
         }
-        if let known, isChange { storeFormer(known.bytes, of: order.key, at: now) }
-        store?.write(order.key, bytes)
-        install(order, bytes, isNew: true)
+        if let known, isChange { storePreviousOrder(known.bytes, forKey: order.key, at: now) }
+        store?.enqueueWrite(order.key, bytes)
+        activateOrder(order, bytes, isSubmittedHere: true)
         return order
     }
 
     /// Stores a workload's previous order from `mesh`, such as a fallback or an order that was signed again with another key.
-    func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
-        storeFormer(bytes, of: try readFullOrder(bytes).key, at: now)
+    func acceptPreviousOrder(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
+        storePreviousOrder(bytes, forKey: try decodeUnredactedOrder(bytes).key, at: now)
     }
 
     /// Decodes and verifies an order. Throws for a redacted order (outline), which would replace the full spec if it were signed again.
-    func readFullOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    func decodeUnredactedOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try decodeAndVerify(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
@@ -100,25 +101,25 @@ extension PlacementContext {
             fix: "try again while a host that may run the workload is up, or apply its file here")
     }
 
-    func storeFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
+    func storePreviousOrder(_ bytes: [UInt8], forKey key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
-        refreshFallback(of: key)
+        refreshRollbackOrder(forKey: key)
         // In a domain the file isn't synced, because the shared store also has the order.
         files.saveOrScheduleRetry(
             bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
-        store?.write(PlacementOrder.formerPrefix + key, bytes)
+        store?.enqueueWrite(PlacementOrder.formerPrefix + key, bytes)
     }
 
     /// Drops a local workload that the domain has taken over.
-    func releaseToDomain(_ name: WorkloadName) {
+    func releaseWorkloadToDomain(_ name: WorkloadName) {
         removeOrders(name)
-        placer.releaseWorkload(name)
-        updates.schedule(name, by: nil)
+        placer.forgetWorkloadWithoutStopping(name)
+        updates.setUpdateSchedule(of: name, from: nil)
         isOutdated = true
     }
 
     private func removeOrders(_ name: WorkloadName) {
-        let key = PlacementOrder.key(of: name)
+        let key = PlacementOrder.storeKey(of: name)
         orders[key] = nil
         formerOrders[key] = nil
         works[name] = nil
@@ -133,16 +134,16 @@ extension PlacementContext {
     func loadOrders(_ log: (String) -> Void) {
         for (key, bytes) in files.load() {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
-                let own = try? trust.current().bundle.id, other != own
+                let own = try? trust.loadCurrent().bundle.id, other != own
             {
                 // Delete an order of a domain that this host has left.
                 files.remove(key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
-            } else if isSignedByInvalidKey(bytes), let order = PlacementOrder(accepted: bytes) {
-                install(order, bytes)
+            } else if isSignedByRevokedKey(bytes), let order = PlacementOrder(accepted: bytes) {
+                activateOrder(order, bytes)
             } else {
-                do throws(RunnerFailure) { install(try decodeAndVerify(bytes), bytes) } catch {
+                do throws(RunnerFailure) { activateOrder(try decodeAndVerify(bytes), bytes) } catch {
                     log(
                         "\(paths.orderFile(key, scope)) ignored: \(error); "
                             + "the deployment settings in this file were not restored")
@@ -157,26 +158,30 @@ extension PlacementContext {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
         files.saveOrScheduleRetry(order.encodedUnsigned(), as: order.key, at: now)
-        install(order, order.encodedUnsigned())
+        activateOrder(order, order.encodedUnsigned())
     }
 
     func receive(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
-        if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.bytes(of: key) { return }
-        let trust = try trust.current()
+        if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.encodedOrder(forKey: key) { return }
+        let trust = try trust.loadCurrent()
         do throws(PlacementOrderError) {
-            if let step = try disputes.resolve(bytes, under: key, orders, trust) { execute(step, at: now) }
+            if let step = try disputes.resolve(bytes, forKey: key, current: orders, trust: trust) {
+                applyConflictResolution(step, at: now)
+            }
         } catch { throw RunnerFailure(error) }
     }
 
     /// Validates the stored orders again, to apply changes of the trust bundle and of the revocations.
     func revalidateOrders(at now: MonotonicTime) {
-        guard store != nil, nextRevalidationAt <= now, let trust = try? trust.current() else { return }
+        guard store != nil, nextRevalidationAt <= now, let trust = try? trust.loadCurrent() else { return }
         nextRevalidationAt = now + Limits.heartbeatInterval / 2
-        for step in disputes.reevaluateOrders(orders, trust, at: now) { execute(step, at: now) }
-        let orphans = disputes.unreplacedRevokedOrders(at: now).sorted().compactMap {
-            key -> DeploymentSetback? in
+        for step in disputes.reevaluateOrders(orders, trust, at: now) {
+            applyConflictResolution(step, at: now)
+        }
+        let orphans = disputes.keysOfUnreplacedRevokedOrders(at: now).sorted().compactMap {
+            key -> OrderProblemReport? in
             guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
-            return DeploymentSetback(name, version: order.version, .orphaned)
+            return OrderProblemReport(name, version: order.version, .orphaned)
         }
         guard orphans != facts.setbacks.filter({ $0.cause == .orphaned }) else { return }
         facts.setbacks = facts.setbacks.filter { $0.cause != .orphaned } + orphans
@@ -185,36 +190,36 @@ extension PlacementContext {
 
     /// Writes an order back to the shared store, or puts it into effect. Files aren't synced, because other hosts have these
     /// orders too.
-    private func execute(_ step: OrderConflictResolver.Step, at now: MonotonicTime) {
+    private func applyConflictResolution(_ step: OrderConflictResolver.Resolution, at now: MonotonicTime) {
         switch step {
-        case .write(let key, let bytes): store?.write(key, bytes)
+        case .write(let key, let bytes): store?.enqueueWrite(key, bytes)
         case .follow(let key, let order, let bytes):
             files.saveOrScheduleRetry(bytes, as: key, isSynced: false, at: now)
-            seals.sealing.markForRepairCheck(key)
-            guard key != order.key else { return install(order, bytes) }
+            seals.sealing.markForReencryptionCheck(key)
+            guard key != order.key else { return activateOrder(order, bytes) }
             formerOrders[order.key] = bytes
-            refreshFallback(of: order.key)
+            refreshRollbackOrder(forKey: order.key)
         }
     }
 
-    private func isSignedByInvalidKey(_ bytes: [UInt8]) -> Bool {
-        scope == .domain && (try? trust.current())?.hasRevoked(keyOf: bytes) == true
+    private func isSignedByRevokedKey(_ bytes: [UInt8]) -> Bool {
+        scope == .domain && (try? trust.loadCurrent())?.isSigningKeyRevoked(ofOrder: bytes) == true
     }
 
-    func install(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
+    func activateOrder(_ order: PlacementOrder, _ bytes: [UInt8], isSubmittedHere isNew: Bool = false) {
         let known = orders.updateValue((order, bytes), forKey: order.key)?.order
-        apply(order, isNew: isNew)
-        refreshFallback(of: order.key)
-        guard let known, let name = known.spec?.workload, isNew || order.changesSpec(of: known) else {
+        updatePlacerInputs(from: order, isSubmittedHere: isNew)
+        refreshRollbackOrder(forKey: order.key)
+        guard let known, let name = known.spec?.workload, isNew || order.hasDifferentSpec(from: known) else {
             return
         }
         facts.setbacks.removeAll { $0.workload == name }
         if !isNew, order.issuedAt < known.issuedAt {
-            facts.setbacks.append(DeploymentSetback(name, version: known.version, .undone))
+            facts.setbacks.append(OrderProblemReport(name, version: known.version, .undone))
         } else if known.origin?.host == host, order.overwritesUnseenChange(known),
             let other = order.origin?.host
         {
-            facts.setbacks.append(DeploymentSetback(name, version: known.version, .overridden(by: other)))
+            facts.setbacks.append(OrderProblemReport(name, version: known.version, .overridden(by: other)))
         }
     }
 
@@ -225,7 +230,7 @@ extension PlacementContext {
                 "the deployment data is corrupt or from a newer release",
                 fix: "install the same version of mesh and mesh-runner")
         }
-        let trust = try trust.current()
+        let trust = try trust.loadCurrent()
         do throws(PlacementOrderError) { return try trust.decodeVerified(bytes) } catch {
             throw RunnerFailure(error)
         }
@@ -236,64 +241,66 @@ extension PlacementContext {
     /// Updates the placer's inputs from a deployment order.
     ///
     /// - Parameter isNew: whether the order was submitted here, in which case this host places its instances.
-    private func apply(_ order: PlacementOrder, isNew: Bool) {
+    private func updatePlacerInputs(from order: PlacementOrder, isSubmittedHere isNew: Bool) {
         isOutdated = true
         switch order.subject {
         case .run(let spec, let isStopped, let turn):
-            if !spec.isOutline { trackRun(spec.jobRunID(turn: turn), of: spec.workload) }
-            refreshLiveFiles(of: spec)
+            if !spec.isOutline { setCurrentJobRun(spec.jobRunID(turn: turn), of: spec.workload) }
+            refreshProjectMountStatus(of: spec)
             facts.restartsInPlace.remove(spec.workload)
             if order.restartsInPlace { facts.restartsInPlace.insert(spec.workload) }
             if scope == .domain, spec.composeOrigin?.project.namespace == spec.workload.namespace {
                 spec.composeOrigin?.project.saveIfNew(paths)
             }
-            let work = work(of: spec, version: order.version, isStopped: isStopped)
+            let work = placedWorkload(for: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
-            updates.schedule(spec.workload, by: work.shouldRun ? order : nil)
-            var placed = PlacedSpec(work)
+            updates.setUpdateSchedule(of: spec.workload, from: work.shouldRun ? order : nil)
+            var placed = SchedulingSpec(work)
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.update(placed, isNew: isNew)
-            facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(to: spec) : nil
+            facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(for: spec) : nil
             // Refresh the images now, because a placement forecast would otherwise treat them as missing until the next periodic check.
-            if scope == .domain { refreshImages(of: spec) }
+            if scope == .domain { refreshImageAvailability(of: spec) }
             // Rescan the volumes immediately, because the workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload),
                 let portRelay = self.order(of: spec.workload.portRelay)
             {
-                apply(portRelay, isNew: false)
+                updatePlacerInputs(from: portRelay, isSubmittedHere: false)
             }
         case .remove(let name):
-            var placed = PlacedSpec(workload: name, version: 0)
+            var placed = SchedulingSpec(workload: name, version: 0)
             placed.isRemoved = true
             placer.update(placed)
             works[name] = nil
-            trackRun(nil, of: name)
+            setCurrentJobRun(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
-            updates.schedule(name, by: nil)
+            updates.setUpdateSchedule(of: name, from: nil)
             changed.insert(name)
-        case .host(host, _, _) where isAboutReplacedHost(order):
+        case .host(host, _, _) where concernsPreviousMachine(order):
             store?.nextCheckAt = MonotonicTime.current()
             facts.duty = .open
             facts.labels = [:]
-            placer.advanceStartTime(after: order.lostHostCutoffMilliseconds)
+            placer.advanceOwnStartTime(after: order.lostHostCutoffMilliseconds)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostStatus.SchedulingStatus(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
-            for (order, _) in orders.values where order.spec != nil { apply(order, isNew: false) }
+            for (order, _) in orders.values where order.spec != nil {
+                updatePlacerInputs(from: order, isSubmittedHere: false)
+            }
         case .host(let name, PlacementOrder.removedDuty, _):
-            placer.removeHost(name, before: order.lostHostCutoffMilliseconds)
+            placer.removeHost(name, ifStartedBy: order.lostHostCutoffMilliseconds)
         case .host(let name, _, _):
             // Replay the readmitted host's status, which may have arrived before this order and isn't sent again until it changes.
-            guard placer.readmit(name), let status = store?.statuses[name] else { return }
+            guard placer.readmitHost(name), let status = store?.statuses[name] else { return }
             placer.update(status, at: MonotonicTime.current())
         }
     }
 
-    private func work(of spec: WorkloadSpec, version: UInt64, isStopped: Bool)
+    private func placedWorkload(for spec: WorkloadSpec, version: UInt64, isStopped: Bool)
         -> PlacedWorkloadList.PlacedWorkload
     {
         var work = PlacedWorkloadList.PlacedWorkload(spec.workload)

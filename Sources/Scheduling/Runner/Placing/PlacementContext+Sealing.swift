@@ -9,15 +9,15 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct SealingState {
-    var sealing = OrderSealing(seed: Sealer.random())
+struct OrderEncryptionState {
+    var sealing = OrderEncryptionLayer(seed: MultiRecipientEncryptor.randomSeed())
     /// When keys, trust and the hosts of earlier releases are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     /// The workload name patterns that each host was invited to run, as far as is known. Used to find the hosts that can only be
     /// lease witnesses.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
-    fileprivate var keys: [String: ReaderKey] = [:]
+    fileprivate var keys: [String: OrderDecryptionKey] = [:]
     /// The certificates of the recipients for which this host's status was encrypted.
     fileprivate var readers: Set<Certificate> = []
 }
@@ -25,55 +25,68 @@ struct SealingState {
 extension PlacementContext {
     /// Dequeues the pending writes, and encrypts the orders among them. Orders stay queued until the store has been read and
     /// their recipients are known.
-    func takeUpdates() -> [(key: String, value: [UInt8])] {
+    func takeEncryptedStoreWrites() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isConnected == true
-        let updates = store?.takeUpdates { isReached || OrderSealing.workload(of: $0) == nil } ?? []
+        let updates =
+            store?.takePendingWrites { isReached || OrderEncryptionLayer.workload(forStoreKey: $0) == nil }
+            ?? []
         // Reload the keys, so that a host that was just removed can't read further orders.
-        if updates.contains(where: { OrderSealing.workload(of: $0.key) != nil }) { readKeys() }
+        if updates.contains(where: { OrderEncryptionLayer.workload(forStoreKey: $0.key) != nil }) {
+            reloadDecryptionKeys()
+        }
         return updates.map { key, value in
-            (key, OrderSealing.workload(of: key) == nil ? value : seals.sealing.seal(value, under: key))
+            (
+                key,
+                OrderEncryptionLayer.workload(forStoreKey: key) == nil
+                    ? value : seals.sealing.encryptOrderForStore(value, under: key)
+            )
         }
     }
 
     /// Decrypts an order from the shared store. Returns nil if the value should be ignored.
     func decrypt(order value: [UInt8], under key: String) -> [UInt8]? {
-        let name = OrderSealing.workload(of: key)
-        guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
-        guard bytes != self.bytes(of: key), let new = PlacementOrder(accepted: bytes),
+        let name = OrderEncryptionLayer.workload(forStoreKey: key)
+        guard let bytes = name == nil ? value : seals.sealing.decryptStoredOrder(value, under: key) else {
+            return nil
+        }
+        guard bytes != self.encodedOrder(forKey: key), let new = PlacementOrder(accepted: bytes),
             new.spec?.isOutline == true
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
-        guard mayRead(name) else { return bytes }
+        guard mayReadOrders(of: name) else { return bytes }
         // If this host already has the complete order, use that instead of the redacted one. Any host can strip an order's
         // encrypted part.
-        let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.bytes).first {
+        let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.encodedOrder).first
+        {
             let known = PlacementOrder(accepted: $0)
             return known?.issuedAt == new.issuedAt && known?.spec?.isOutline == false
         }
         return whole ?? bytes
     }
 
-    private func mayRead(_ name: WorkloadName) -> Bool {
-        names.contains { $0.matches(name) } || seals.sealing.mayRead(name)
+    private func mayReadOrders(of name: WorkloadName) -> Bool {
+        names.contains { $0.matches(name) } || seals.sealing.mayReadOrders(of: name)
     }
 
     /// Returns whether this host has just joined, and is waiting for other hosts to encrypt orders for it.
-    func awaitsKeys(at now: MonotonicTime) -> Bool {
+    func isAwaitingOrderKeys(at now: MonotonicTime) -> Bool {
         guard let syncedAt = store?.syncedAt, now < syncedAt + Limits.keyWaitDuration else { return false }
-        return orders.values.contains { $0.order.spec.map { $0.isOutline && mayRead($0.workload) } == true }
+        return orders.values.contains {
+            $0.order.spec.map { $0.isOutline && mayReadOrders(of: $0.workload) } == true
+        }
     }
 
     var sealedStatus: [UInt8] {
-        seals.sealing.seal(status: placer.hostStatus) { volume in
+        seals.sealing.encodeWithPrivateTextsSealed(placer.hostStatus) { volume in
             works.values.filter { $0.volumes.contains(volume) }.map(\.workload).min()
         }
     }
 
     /// Adds refusals on behalf of a host of an earlier release, which doesn't report the orders that it can't
     /// read.
-    func addingImpliedRefusals(_ status: HostStatus) -> HostStatus {
+    func addingRefusalsForUnreadableOrders(_ status: HostStatus) -> HostStatus {
         var status = status
-        for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
+        for work in works.values where facts.earlier.isUnableToReadOrders(status.host, of: work.workload) {
             status.refusals[work.workload] = HostStatus.Refusal(
                 version: work.version,
                 reason: "the host's mesh version cannot read sealed orders (run mesh upgrade --local there)")
@@ -83,29 +96,31 @@ extension PlacementContext {
 
     // MARK: Refreshing keys
 
-    func refreshSeals(at now: MonotonicTime) {
+    func refreshOrderEncryption(at now: MonotonicTime) {
         guard store != nil else { return }
         if seals.nextCheckAt <= now {
             seals.nextCheckAt = now + Limits.heartbeatInterval / 2
-            readKeys()
-            readEarlierHosts(at: now)
-            for (key, value) in seals.sealing.takeUnpublishedRecords() { store?.write(key, value) }
+            reloadDecryptionKeys()
+            refreshEarlierReleaseHosts(at: now)
+            for (key, value) in seals.sealing.takeUnpublishedReaderRecords() {
+                store?.enqueueWrite(key, value)
+            }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
                 // Resend the status only if it has encrypted parts. Otherwise, every host would resend its status each time a
                 // host joins.
-                if sealedStatus != placer.hostStatus.encoded() { placer.repeatStatus() }
+                if sealedStatus != placer.hostStatus.encoded() { placer.incrementStatusNumber() }
                 isOutdated = true
             }
         }
-        let keys = seals.sealing.keysDueForRepair(
-            held: bytes, precedes: { $0 < host && placer.isAlive($0, at: now) }, at: now)
-        for key in keys { if let bytes = bytes(of: key) { store?.write(key, bytes) } }
+        let keys = seals.sealing.storeKeysDueForRewrite(
+            localOrder: encodedOrder, hostGoesFirst: { $0 < host && placer.isAlive($0, at: now) }, at: now)
+        for key in keys { if let bytes = encodedOrder(forKey: key) { store?.enqueueWrite(key, bytes) } }
     }
 
     /// Loads this host's decryption keys. A key is reloaded only if its certificate has changed.
-    func readKeys() {
-        guard let trust = try? trust.current() else { return }
+    func reloadDecryptionKeys() {
+        guard let trust = try? trust.loadCurrent() else { return }
         let paths = paths.withCurrentDomain
         var files = [(certificate: paths.issuerCertificateFile, key: paths.issuerKeyFile)]
         for directory in Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted() {
@@ -119,7 +134,7 @@ extension PlacementContext {
             guard let certificate = bytes.flatMap({ try? Certificate(canonical: $0) }),
                 let seed = FileBytes.read(file.key, limit: 32, followsLink: false), seed.count == 32
             else { continue }
-            seals.keys[file.certificate] = ReaderKey(SigningKeyPair(seed: seed), certificate)
+            seals.keys[file.certificate] = OrderDecryptionKey(SigningKeyPair(seed: seed), certificate)
             guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
             names = certificate.contents.names
             isOutdated = true
@@ -129,11 +144,11 @@ extension PlacementContext {
             files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
     }
 
-    private func readEarlierHosts(at now: MonotonicTime) {
+    private func refreshEarlierReleaseHosts(at now: MonotonicTime) {
         let others = placer.otherHostStatuses.filter(\.isOfEarlierRelease).map {
             (hostStatus: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
         }
-        var earlier = PlainTextOrderHosts()
+        var earlier = HostsNeedingPlainTextOrders()
         if !others.isEmpty || !leases.all.isEmpty {
             let file = FileBytes.read(
                 paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum,
@@ -141,7 +156,7 @@ extension PlacementContext {
             let known = file.flatMap { try? KnownHosts(canonical: $0) }
             seals.invitations = (known?.hosts ?? [:]).mapValues(\.names).filter { !$0.value.isEmpty }
             if !others.isEmpty {
-                earlier = PlainTextOrderHosts(others, known: known?.hosts ?? [:], own: host)
+                earlier = HostsNeedingPlainTextOrders(others, known: known?.hosts ?? [:], own: host)
             }
         }
         guard earlier != facts.earlier else { return }
@@ -149,8 +164,8 @@ extension PlacementContext {
     }
 }
 
-extension Sealer {
-    static func random() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
+extension MultiRecipientEncryptor {
+    static func randomSeed() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
 }
 
 extension Limits {

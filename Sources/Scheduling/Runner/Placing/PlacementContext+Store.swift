@@ -16,7 +16,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct SharedStore {
+struct DomainStoreState {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
     /// The key of a message that names this host and the recipients of the next message; see `PublishedMessageRoutes`. A `StoreRelay`
@@ -27,7 +27,7 @@ struct SharedStore {
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
     /// Returns whether values under this key are published as messages instead of being stored.
-    static func isMessage(_ key: String) -> Bool { key == beatKey || key == routeKey }
+    static func isMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
     /// The time from which this host is in sync: after the whole store was read and the replicas had a moment to connect. Nil
     /// until the store was read.
@@ -38,7 +38,7 @@ struct SharedStore {
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     fileprivate var hasRoutes = false
     /// The report in the last heartbeat.
-    fileprivate var sentReport: HostReport?
+    fileprivate var sentReport: HostAlertReport?
     /// When the next status may be written.
     fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
@@ -51,7 +51,7 @@ struct SharedStore {
     fileprivate var heartbeat: [(key: String, value: [UInt8])] = []
 
     /// Queues a write. A newer value replaces a pending one, so that the queue is bounded by the number of keys.
-    mutating func write(_ key: String, _ value: [UInt8]) {
+    mutating func enqueueWrite(_ key: String, _ value: [UInt8]) {
         if let index = updates.firstIndex(where: { $0.key == key }) {
             updates[index].value = value
         } else {
@@ -63,15 +63,16 @@ struct SharedStore {
     var isConnected: Bool { syncedAt != nil }
 
     /// Queues a message for the hosts that are listening. Delivery isn't guaranteed: the message is dropped if too many are queued.
-    mutating func publish(_ message: [UInt8]) {
-        guard updates.count(where: { $0.key == SharedStore.beatKey }) < Limits.waitingMessagesMaximum else {
+    mutating func enqueueMessage(_ message: [UInt8]) {
+        guard updates.count(where: { $0.key == DomainStoreState.beatKey }) < Limits.waitingMessagesMaximum
+        else {
             return
         }
-        updates.append((SharedStore.beatKey, message))
+        updates.append((DomainStoreState.beatKey, message))
     }
 
     /// Dequeues the pending writes whose keys `isDue` selects, followed by the heartbeat.
-    mutating func takeUpdates(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
+    mutating func takePendingWrites(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
         defer {
             updates.removeAll { isDue($0.key) }
             heartbeat = []
@@ -99,22 +100,22 @@ extension PlacementContext {
         store?.sentReport = nil
         store?.missing = keys
         reports.hasEntered = true
-        seals.sealing.resetStoreView()
-        readKeys()
+        seals.sealing.clearStoreCache()
+        reloadDecryptionKeys()
         isOutdated = true
     }
 
     /// Handles an entry or a message from the shared store.
     ///
     /// - Parameter key: an empty key means that all initial entries were delivered.
-    func receive(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
-        guard key != SharedStore.beatKey else { return receive(beat: value, at: now) }
-        guard key != SharedStore.routeKey else {
+    func handleStoreEntry(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
+        guard key != DomainStoreState.beatKey else { return handleHeartbeatChannelMessage(value, at: now) }
+        guard key != DomainStoreState.routeKey else {
             store?.hasRoutes = true
             return
         }
-        guard !reports.enqueue(key, value) else { return }
-        if key == SharedStore.statusPrefix + host,
+        guard !reports.enqueueIfHistoryOrAlertEntry(key, value) else { return }
+        if key == DomainStoreState.statusPrefix + host,
             (try? HostStatus(canonical: value))?.begun == placer.hostStatus.begun
         {
             return
@@ -124,19 +125,19 @@ extension PlacementContext {
         if key.isEmpty {
             store?.syncedAt = now + Limits.meetingDuration
             for key in store?.missing.sorted() ?? [] {
-                if let bytes = bytes(of: key) { store?.write(key, bytes) }
+                if let bytes = encodedOrder(forKey: key) { store?.enqueueWrite(key, bytes) }
             }
             store?.missing = []
-            duplicates.announceRestoration(to: &store)
+            duplicates.publishRestorationRecord(to: &store)
             seals.nextCheckAt = now
-        } else if key.hasPrefix(OrderReaders.keyPrefix) {
-            seals.sealing.receive(record: value, under: key, at: WallTime.current())
+        } else if key.hasPrefix(OrderReaderRegistry.keyPrefix) {
+            seals.sealing.receiveReaderRecord(value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
         } else if key == HostRestorationRecord.storeKey(of: host) {
-            duplicates.receive(restoration: value, store: &store)
-        } else if key.hasPrefix(SharedStore.statusPrefix) {
-            guard let status = seals.sealing.open(status: value),
-                key == SharedStore.statusPrefix + status.host
+            duplicates.receiveRestorationRecord(value, store: &store)
+        } else if key.hasPrefix(DomainStoreState.statusPrefix) {
+            guard let status = seals.sealing.decodeSealedStatus(value),
+                key == DomainStoreState.statusPrefix + status.host
             else {
                 log(
                     "cannot read a host's status report (\(key)), so that host gets no workloads; "
@@ -147,7 +148,7 @@ extension PlacementContext {
                 seals.nextCheckAt = now
             }
             placer.update(status, at: now)
-            runs.ledger.mergeRecords(status)
+            runs.ledger.mergeRecords(from: status)
             if status.host == host {
                 // Publish the status again, because the stored one is from an earlier runner or from another machine with this name.
                 store?.shown = nil
@@ -162,26 +163,29 @@ extension PlacementContext {
         }
     }
 
-    private func receive(beat value: [UInt8], at now: MonotonicTime) {
+    private func handleHeartbeatChannelMessage(_ value: [UInt8], at now: MonotonicTime) {
         guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
-        if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.enqueue(key, record) {
+        if let key = fields[0]?.asText, let record = fields[1]?.asBytes,
+            reports.enqueueIfHistoryOrAlertEntry(key, record)
+        {
             return
         }
-        if fields[0] == SharedStore.laterRunTag { return receive(laterRun: fields) }
+        if fields[0] == DomainStoreState.laterRunTag { return handleLaterStartTimeReport(fields) }
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
-            return leases.receive(fields)
+            return leases.enqueueReceivedMessages(fields)
         }
-        if let run = fields[4]?.asUnsigned, let later = placer.laterRun(of: host, than: run) {
-            store?.publish(CBOR.array([SharedStore.laterRunTag, .text(host), .unsigned(later)]).encoded())
+        if let run = fields[4]?.asUnsigned, let later = placer.knownStartTime(of: host, ifLaterThan: run) {
+            store?.enqueueMessage(
+                CBOR.array([DomainStoreState.laterRunTag, .text(host), .unsigned(later)]).encoded())
         }
         if let mark = fields[5].flatMap({ try? RunnerRunIdentity($0) }), host == self.host,
-            duplicates.receive(mark)
+            duplicates.observeRunShouldBroadcast(mark)
         {
-            placer.scheduleBroadcast(at: now)
+            placer.scheduleHeartbeatBroadcast(at: now)
         }
         if duplicates.isClone { isOutdated = true }
         if placer.handleHeartbeat(
-            host, beat: beat, of: fields[4]?.asUnsigned, HeartbeatUsages.decode(fields[2]),
+            host, beat: beat, of: fields[4]?.asUnsigned, HeartbeatUsageCoding.decode(fields[2]),
             requests: fields[6].flatMap(HeartbeatRequests.init), at: now)
         {
             isOutdated = true
@@ -193,10 +197,10 @@ extension PlacementContext {
 
     /// Handles another host's report that it knows a later start time of this host's runner, and advances the start time past it.
     /// A report of the current start time is ignored, because it answers a late heartbeat of the previous runner.
-    private func receive(laterRun fields: CBORFields) {
+    private func handleLaterStartTimeReport(_ fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
-        placer.advanceStartTime(after: later)
+        placer.advanceOwnStartTime(after: later)
         isOutdated = true
     }
 
@@ -209,18 +213,18 @@ extension PlacementContext {
         placer.detectSuspension(at: now)
         if store?.sentReport != reports.own {
             store?.sentReport = reports.own
-            placer.scheduleBroadcast(at: now)
+            placer.scheduleHeartbeatBroadcast(at: now)
         }
         guard let beat = placer.makeHeartbeatIfDue(at: now) else { return }
         let parts: [CBOR] = [
-            .text(host), .unsigned(beat.number), HeartbeatUsages.encode(placer.usages),
+            .text(host), .unsigned(beat.number), HeartbeatUsageCoding.encode(placer.usages),
             reports.own?.item ?? .null,
             .unsigned(placer.hostStatus.begun), duplicates.ownMark?.item ?? .null, beat.requests.item,
         ]
         let route = (
-            SharedStore.routeKey, Array(([host] + (beat.recipients ?? [])).joined(separator: " ").utf8)
+            DomainStoreState.routeKey, Array(([host] + (beat.recipients ?? [])).joined(separator: " ").utf8)
         )
-        let message = (SharedStore.beatKey, CBOR.array(parts).encoded())
+        let message = (DomainStoreState.beatKey, CBOR.array(parts).encoded())
         let hasRoutes: Bool = store?.hasRoutes == true
         store?.heartbeat = hasRoutes ? [route, message] : [message]
     }
@@ -236,7 +240,7 @@ extension PlacementContext {
         store?.nextPublishAt = now + placer.minimumStatusInterval
         // Queue the status before any order. Hosts that receive the order then already know which host runs or has reserved its
         // instances.
-        let (key, status) = (SharedStore.statusPrefix + host, sealedStatus)
+        let (key, status) = (DomainStoreState.statusPrefix + host, sealedStatus)
         store?.updates.removeAll { $0.key == key }
         store?.updates.insert((key, status), at: 0)
     }

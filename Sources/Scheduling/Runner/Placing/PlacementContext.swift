@@ -33,29 +33,29 @@ final class PlacementContext {
     var works: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:] { didSet { leases.isOutdated = true } }
     /// The rollback orders of new versions that haven't passed their trial yet.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
-    var files: OrderFiles
-    lazy var leases = Leases(paths)
-    var runs: DomainRuns
-    let updates: ImageUpdates
-    let probe = ResourceProbe()
-    let frozenReaders = FrozenVolumeReaders()
-    let duplicates: DuplicateHostWatch
+    var files: OrderFileStore
+    lazy var leases = FailoverLeaseSet(paths)
+    var runs: DomainJobRunStore
+    let updates: ImageUpdateScheduler
+    let probe = HostResourceProbe()
+    let frozenReaders = VolumeSnapshotReaderTracker()
+    let duplicates: DuplicateHostDetector
     private let devices = CDIDeviceCache()
-    var trust: TrustOnDisk
+    var trust: CachedTrustFiles
     var disputes = OrderConflictResolver()
-    lazy var seals = SealingState()
+    lazy var seals = OrderEncryptionState()
     var nextRevalidationAt = MonotonicTime(nanoseconds: 0)
     /// Workloads whose orders have changed since the last reconcile pass.
     var changed: Set<WorkloadName> = []
     /// The domain's store, or nil in the host scope.
-    var store: SharedStore?
-    var reports = DomainReports()
+    var store: DomainStoreState?
+    var reports = HostReportBuffer()
     /// Workloads with local orders, which this host therefore doesn't run for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
     /// Whether the host is shutting down, and so reports itself as drained regardless of its configured scheduling status.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// When this host stops reserving the workloads that it ran before a reboot; see `StrandedChanges.claimReturningWorkloads`.
+    /// When this host stops reserving the workloads that it ran before a reboot; see `LeftoverContainerChanges.reserveWorkloadsAfterReboot`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input has changed since the last decision.
@@ -63,24 +63,26 @@ final class PlacementContext {
     private var decidedOn: [Slot: HostPlacer.LocalInstance] = [:]
     /// When the next decision is due, regardless of the placer's own timers.
     private var decidesAt: MonotonicTime?
-    /// When `decide` must next be called, in addition to the placer's own timers.
+    /// When `decidePlacement` must next be called, in addition to the placer's own timers.
     private var wakesAt: MonotonicTime?
     var nextDeadline: MonotonicTime? {
         store?.isConnected == false ? wakesAt : .earlier(wakesAt, placer.nextDeadline)
     }
-    /// When `decide` last ran with changed inputs.
+    /// When `decidePlacement` last ran with changed inputs.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
 
     /// Creates the placer for this host's local orders. The host may not have an issuer certificate yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
         self.init(
-            .host, PlacementContext.issuer(paths)?.host ?? WorkloadName.dnsLabel(fromHostName: machine), [],
+            .host,
+            PlacementContext.issuerHostAndNames(paths)?.host ?? WorkloadName.dnsLabel(fromHostName: machine),
+            [],
             paths, log)
     }
 
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {
-        guard let issuer = PlacementContext.issuer(paths) else {
+        guard let issuer = PlacementContext.issuerHostAndNames(paths) else {
             throw RunnerFailure(
                 "cannot read the host name from \(paths.withCurrentDomain.issuerCertificateFile)",
                 fix: "run mesh hosts")
@@ -98,14 +100,15 @@ final class PlacementContext {
         self.paths = paths
         let begun = UInt64(max(0, WallTime.current().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
-        files = OrderFiles(paths, scope)
-        runs = DomainRuns(paths, scope)
-        trust = TrustOnDisk(paths)
-        updates = ImageUpdates(paths, scope)
-        duplicates = DuplicateHostWatch(
-            host: host, paths: paths, clones: scope == .domain ? CloneDetector(paths, start: begun) : nil)
+        files = OrderFileStore(paths, scope)
+        runs = DomainJobRunStore(paths, scope)
+        trust = CachedTrustFiles(paths)
+        updates = ImageUpdateScheduler(paths, scope)
+        duplicates = DuplicateHostDetector(
+            host: host, paths: paths, clones: scope == .domain ? ClonedHostDetector(paths, start: begun) : nil
+        )
         if scope == .domain {
-            store = SharedStore()
+            store = DomainStoreState()
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
@@ -116,7 +119,7 @@ final class PlacementContext {
         loadOrders(log)
     }
 
-    private static func issuer(_ paths: MeshPaths) -> (host: String, names: [IdentityPattern])? {
+    private static func issuerHostAndNames(_ paths: MeshPaths) -> (host: String, names: [IdentityPattern])? {
         guard let issuer = issuerCertificate(paths), case .host(let host)? = issuer.subject else {
             return nil
         }
@@ -141,27 +144,27 @@ final class PlacementContext {
     var zone: Zone? { Zone(labels: facts.labels) }
 
     /// Returns the reason, other than capacity, why this host can't run the spec.
-    func ineligibilityReason(to spec: WorkloadSpec) -> String? {
-        EligibilityCheck(self, devices).ineligibilityReason(to: spec)
+    func ineligibilityReason(for spec: WorkloadSpec) -> String? {
+        HostEligibilityCheck(self, devices).ineligibilityReason(for: spec)
     }
 
     // MARK: Decisions
 
     /// Runs the placer, and returns the instances to start and stop. The placer is skipped if nothing has changed, so heartbeats
     /// alone cost almost nothing.
-    func decide(
-        _ launches: InstanceSupervisor.LaunchStates, _ supervisor: InstanceSupervisor,
+    func decidePlacement(
+        _ launches: InstanceSupervisor.InstanceStateReport, _ supervisor: InstanceSupervisor,
         _ uses: VolumeUsageTimes,
         at now: MonotonicTime
     ) -> [HostPlacer.RunnerInstruction] {
-        files.retry(at: now)
+        files.retryUnsavedOrders(at: now)
         wakesAt = files.next
         guard store == nil || store?.syncedAt != nil else { return [] }
         placer.detectSuspension(at: now)
         sendHeartbeat(at: now)
-        probe.measure(self, at: now)
+        probe.measureIfDue(self, at: now)
         revalidateOrders(at: now)
-        refreshSeals(at: now)
+        refreshOrderEncryption(at: now)
         var orders: [HostPlacer.RunnerInstruction] = []
         let due = MonotonicTime?.earlier(placer.nextDeadline, decidesAt)
         let isChanged: Bool = isOutdated || launches.all != decidedOn
@@ -170,8 +173,9 @@ final class PlacementContext {
             isOutdated = false
             decidedOn = launches.all
             facts.details.generation = HostStatus.Details.currentGeneration
-            orders = placer.decide(
-                launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
+            orders = placer.decidePlacement(
+                launches.all, store == nil ? facts : collectLocalHostState(supervisor, uses, at: now), at: now
+            )
             decidesAt = store?.nextDecisionTime(after: now)
             // Decide again soon, in case the runner can't carry out these actions.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
@@ -185,14 +189,14 @@ final class PlacementContext {
     }
 
     /// Marks a workload as unable to run here until the next eligibility check. In a domain, another host then runs it.
-    func refuse(_ workload: WorkloadName, because why: String) {
+    func markIneligible(_ workload: WorkloadName, because why: String) {
         guard facts.obstacles.updateValue(why, forKey: workload) != why else { return }
         isOutdated = true
     }
 
     /// Records which dependencies the other placer's workloads satisfy.
     func updateMetDependencies(by other: PlacementContext) {
-        let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isMet($0) })
+        let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isDependencyMet($0) })
         if met != facts.metNeeds {
             facts.metNeeds = met
             isOutdated = true
@@ -211,12 +215,13 @@ final class PlacementContext {
         return list
     }
 
-    func hosts(at now: MonotonicTime) -> [PlacedHost] {
-        guard isSynced(at: now), !awaitsKeys(at: now) else { return [] }
+    func hostStatuses(at now: MonotonicTime) -> [HostStatusWithLiveness] {
+        guard isSynced(at: now), !isAwaitingOrderKeys(at: now) else { return [] }
         return placer.allHosts.map {
-            PlacedHost(
-                hostStatus: addingImpliedRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now),
-                silence: placer.silence(of: $0.host, at: now).map { $0.milliseconds / 1_000 })
+            HostStatusWithLiveness(
+                hostStatus: addingRefusalsForUnreadableOrders($0).encoded(),
+                isAlive: placer.isAlive($0.host, at: now),
+                silence: placer.silenceDuration(of: $0.host, at: now).map { $0.milliseconds / 1_000 })
         }
     }
 }

@@ -11,13 +11,13 @@ import Workloads
 extension Runner {
     /// Joins the domain's scheduling: starts the workload that holds the domain's store, and creates the domain's placer.
     func joinDomain() throws(RunnerFailure) {
-        try requireHostNotDismissed()
+        try requireHostNotExcluded()
         let domain = try PlacementContext(domain: files.paths, log: log)
         let configuration = """
             mesh: 1
             workload: \(WorkloadName.domainStore.name)
             namespace: \(WorkloadName.domainStore.namespace)
-            command: ["\(try RunnerProgram.ownPath())", "place", "\(files.paths.runnerSocket)"]
+            command: ["\(try RunnerProgram.ownExecutablePath())", "place", "\(files.paths.runnerSocket)"]
             sockets: ["\(files.paths.runnerSocket)"]
             consistency: eventual
             memory: 64MiB
@@ -37,32 +37,32 @@ extension Runner {
         gateway = GatewayReconciler(instances: instances)
         for entry in supervisor.kept.values
         where entry.placement.scope == .domain && entry.phase.process == nil {
-            stop(entry, isStop: false, at: MonotonicTime.current())
+            stopInstance(entry, keepsRecord: false, at: MonotonicTime.current())
         }
     }
 
     /// Checks whether this host was removed, replaced or cloned, and stops its workloads if so.
     ///
     /// - Parameter isUrgent: bypasses the rate limit, because an instance may be about to start.
-    func checkDismissal(isUrgent: Bool) {
+    func checkHostExclusion(force isUrgent: Bool) {
         let now = MonotonicTime.current()
-        if let reason = dismissal.check(placing, isUrgent: isUrgent, at: now) {
-            handleDismissal(reason, at: now)
+        if let reason = dismissal.detectNewExclusion(placing, force: isUrgent, at: now) {
+            handleHostExclusion(reason, at: now)
         }
     }
 
-    func requireHostNotDismissed() throws(RunnerFailure) {
-        checkDismissal(isUrgent: true)
+    func requireHostNotExcluded() throws(RunnerFailure) {
+        checkHostExclusion(force: true)
         if let reason = dismissal.current { throw RunnerFailure(reason.problemDescription, fix: reason.fix) }
     }
 
-    private func handleDismissal(_ reason: HostExclusionReason, at now: MonotonicTime) {
+    private func handleHostExclusion(_ reason: HostExclusionReason, at now: MonotonicTime) {
         log("\(reason.problemDescription); \(reason.fix)")
         hostAgent.stop()
-        monitor.alerts.clearTroubles()
+        monitor.alerts.clearAlertConditions()
         leaveDomain()
         for entry in supervisor.kept.values where entry.placement.scope == .domain {
-            stop(entry, isStop: false, at: now)
+            stopInstance(entry, keepsRecord: false, at: now)
         }
         for (order, _) in own.orders.values {
             guard case .run(let spec, _, let turn) = order.subject else { continue }
@@ -70,7 +70,7 @@ extension Runner {
             let next = PlacementOrder(
                 domain: nil, issuedAt: WallTime.current(),
                 subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
-            _ = try? own.accept(next.encodedUnsigned(), at: now)
+            _ = try? own.acceptOrder(next.encodedUnsigned(), at: now)
         }
     }
 }

@@ -10,8 +10,8 @@ import Workloads
 
 extension Runner {
     /// Runs the placers and the supervisor until neither has anything left to do, for at most four rounds.
-    func converge() {
-        checkDismissal(isUrgent: placing?.isOutdated == true)
+    func reconcileInstances() {
+        checkHostExclusion(force: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
         // The loop is bounded, because an action that can't be executed would be repeated endlessly.
         for _ in 0..<4 {
@@ -20,35 +20,35 @@ extension Runner {
                 guard case .running(let process, let since) = entry.phase else { continue }
                 detectProgramStart(process)
                 guard confirmProgramStart(process, since: since, at: now) else { continue }
-                admission.enqueueExamination(of: entry, .use)
-                supervisor.checkHealthNow(of: entry.slot, at: now)
+                admission.enqueueVolumeCheck(of: entry, .use)
+                supervisor.makeHealthCheckDue(of: entry.slot, at: now)
             }
             if dismissal.current == nil { gateway.reconcile(supervisor, own, placing, at: now) }
-            leases.enforceLeases(supervisor, placing, at: now, restart: restart)
-            syncRuns(at: now)
+            leases.enforceLeases(supervisor, placing, at: now, restart: restartInstance)
+            syncJobRunsWithLedger(at: now)
             var hasActed = runPlacer(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
-                gateway.reportPorts(supervisor, placing, at: now)
-                publishInstances(placing, at: now)
+                gateway.reportPortStatus(supervisor, placing, at: now)
+                publishInstanceStatuses(placing, at: now)
                 hasActed = runPlacer(placing, at: now) || hasActed
                 own.updateMetDependencies(by: placing)
-                relay.flush(placing, at: now)
-                if relay.resetStoreIfAhead(placing, at: now) {
-                    execute(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
+                relay.sendPendingWrites(placing, at: now)
+                if relay.scheduleResetIfClockWasAhead(placing, at: now) {
+                    performSupervisorActions(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
                 }
             }
             let moment = MonotonicTime.current()
             // Consult the run ledger before starting anything, because a job that has just moved here may already have run.
-            if hasActed { syncRuns(at: moment) }
+            if hasActed { syncJobRunsWithLedger(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             supervisor.held.formUnion(startupHold.blockedSlots(supervisor, placing, at: now))
             let blocked: [Slot] =
-                admission.blockedSlots(supervisor, at: moment)
-                + leases.blockedSlots(supervisor, placing, at: now)
+                admission.startChecksAndListBlockedSlots(supervisor, at: moment)
+                + leases.slotsWithoutLease(supervisor, placing, at: now)
             supervisor.held.formUnion(blocked)
             let orders = supervisor.dueActions(at: moment)
-            execute(orders)
+            performSupervisorActions(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
     }
@@ -59,49 +59,53 @@ extension Runner {
         placing.changed = []
         if !changed.isEmpty { gateway.invalidate() }
         for name in changed {
-            updateInPlace(name, placing, at: now)
+            updateInstancesWithoutRestart(name, placing, at: now)
             if let order = placing.order(of: name) {
                 supervisor.applyStopTimeout(of: order, in: placing.scope, at: now)
             }
         }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
             let instance = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
-            admission.beginRemoval(of: name, instance: instance)
+            admission.beginWorkloadRemoval(of: name, instance: instance)
         }
         if placing.scope == .domain {
-            if !shutdown.isActive { strandedChanges.claimReturningWorkloads(supervisor, placing, at: now) }
+            if !shutdown.isActive {
+                strandedChanges.reserveWorkloadsAfterReboot(supervisor, placing, at: now)
+            }
             prefetcher.updateMissingImages(of: changed, supervisor, placing)
-            for name in changed { placing.refreshVolumeWriters(of: name, supervisor) }
+            for name in changed { placing.refreshVolumeWriteStatus(of: name, supervisor) }
         }
-        execute(supervisor.stopReplacedPredecessors(at: now))
-        let launches = supervisor.launchStates(
-            in: placing.scope, reloading: reloads.slots, recording: admission.workloadsBeingRecorded, at: now)
-        let orders = placing.decide(launches, supervisor, volumeUses, at: now)
+        performSupervisorActions(supervisor.stopReplacedInstances(at: now))
+        let launches = supervisor.instanceStates(
+            in: placing.scope, reloading: reloads.slots, recordingVolumes: admission.workloadsBeingRecorded,
+            at: now)
+        let orders = placing.decidePlacement(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
-                assign(
+                assignInstance(
                     slot, InstanceSupervisor.Placement(placing.scope, epoch: epoch, version: version),
                     placing,
                     at: now)
-            case .end(let slot, let why): stop(slot, because: why, placing, at: now)
+            case .end(let slot, let why): stopInstance(slot, because: why, placing, at: now)
             }
         }
-        if placing.isSynced(at: now) { removeStopped(placing, at: now) }
+        if placing.isSynced(at: now) { removeUnneededStoppedInstances(placing, at: now) }
         if placing.scope == .domain {
             prefetcher.fetchImages(placing, at: now)
-            restartFrozenReaders(placing, at: now)
-            if placing.isSynced(at: now) { strandedChanges.discardUnclaimed(supervisor, own, placing) }
+            restartVolumeSnapshotReaders(placing, at: now)
+            if placing.isSynced(at: now) { strandedChanges.discardUnclaimedChanges(supervisor, own, placing) }
         }
-        if !changed.isEmpty { carriedVolumes.removeUnused(supervisor, own, self.placing) }
-        if !shutdown.isActive { placing.updates.startDue(placing, launch, poller, at: now) }
+        if !changed.isEmpty { carriedVolumes.removeUnusedGeneratedVolumes(supervisor, own, self.placing) }
+        if !shutdown.isActive { placing.updates.startDueUpdates(placing, launch, poller, at: now) }
         return !orders.isEmpty
     }
 
     /// Records when a launcher's program starts, as opposed to preparation such as pulling an image.
     private func detectProgramStart(_ process: pid_t) {
         guard supervisor.begun[process] == nil,
-            PreparationRun.hasProgramStarted(below: process) || instances.isOpenGateway(process),
+            PreLaunchSetupExecutor.hasProgramStarted(underProcess: process)
+                || instances.isGatewayAcceptingRequests(process),
             instances.commandSocketPath(of: process) != nil
         else { return }
         supervisor.begun[process] = MonotonicTime.current()
@@ -115,13 +119,15 @@ extension Runner {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
-        if PreparationRun.hasProgramExited(below: process),
-            instances.configuration(of: process)?.isGateway != true
+        if PreLaunchSetupExecutor.hasProgramExited(underLauncher: process),
+            instances.runningConfiguration(of: process)?.isGateway != true
         {
             supervisor.begun[process] = now
             return false
         }
-        if now - since < Limits.undecidedStartMaximum, ProgramActivity(below: process).mayStillFailAtStartup {
+        if now - since < Limits.undecidedStartMaximum,
+            ProgramStartupActivity(below: process).mayStillFailAtStartup
+        {
             supervisor.begun[process] = MonotonicTime(
                 nanoseconds: now.nanoseconds - Limits.startedDuration.nanoseconds / 2)
             return false
@@ -131,17 +137,17 @@ extension Runner {
 
     /// Restarts instances that read a volume's frozen files after the real volume has moved to this host, because a running
     /// program keeps its old mount.
-    private func restartFrozenReaders(_ placing: PlacementContext, at now: MonotonicTime) {
-        placing.frozenReaders.removeOutdated(placing) { slot, volume in
+    private func restartVolumeSnapshotReaders(_ placing: PlacementContext, at now: MonotonicTime) {
+        placing.frozenReaders.removeReadersOfArrivedVolumes(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
             log("restarting \(slot): volume \(volume) has moved to this host")
-            execute(supervisor.restart(slot, at: now))
+            performSupervisorActions(supervisor.restart(slot, at: now))
         }
     }
 
     // MARK: Starting instances
 
-    private func assign(
+    private func assignInstance(
         _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: PlacementContext,
         at now: MonotonicTime
     ) {
@@ -154,27 +160,29 @@ extension Runner {
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
         do throws(RunnerFailure) {
-            guard try !vacateSlot(in: slot, for: spec, by: placement, placing, at: now) else { return }
-            try store(spec, as: slot.number, by: placement)
+            guard try !vacateSlotOrRollBack(slot, for: spec, by: placement, placing, at: now) else { return }
+            try saveInstanceFiles(spec, number: slot.number, placement: placement)
         } catch {
             log("not starting \(slot): cannot save its config: \(error)")
-            return placing.refuse(slot.workload, because: error.description)
+            return placing.markIneligible(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
         log("\(slot) assigned to this host")
-        if entry?.isWanted != true { history.recordArrival(of: slot, placing, at: now) }
+        if entry?.isWanted != true { history.recordMoveToThisHost(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
         history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
-        execute(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
-        schedule(spec)
+        performSupervisorActions(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
+        trackSchedule(of: spec)
         // `mesh restart` runs a scheduled workload immediately.
         if spec.schedule.isSet, entry?.matchesRestartCounter(turn) == false {
-            execute(supervisor.restart(slot, at: now))
+            performSupervisorActions(supervisor.restart(slot, at: now))
         }
     }
 
     /// Applies a new order to the instances that need no restart for it.
-    private func updateInPlace(_ name: WorkloadName, _ placing: PlacementContext, at now: MonotonicTime) {
+    private func updateInstancesWithoutRestart(
+        _ name: WorkloadName, _ placing: PlacementContext, at now: MonotonicTime
+    ) {
         guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
@@ -187,30 +195,35 @@ extension Runner {
             var placement = entry.placement
             placement.version = version
             // Reload before storing the spec, so that the next runner repeats the reload if this one is killed in between.
-            let follows = reloads.reload(entry, to: spec)
-            do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
+            let follows = reloads.tryLiveReload(of: entry, to: spec)
+            do throws(RunnerFailure) {
+                try saveInstanceFiles(spec, number: entry.slot.number, placement: placement)
+            } catch {
                 log("cannot save the change to \(entry.slot): \(error)")
             }
-            execute(supervisor.update(entry.slot, to: spec, by: placement, at: now))
+            performSupervisorActions(
+                supervisor.updateSpecWithoutRestart(entry.slot, to: spec, by: placement, at: now))
             if entry.isRunning, entry.spec.volumes != spec.volumes {
-                admission.enqueueExamination(of: supervisor.kept[entry.slot], .use)
+                admission.enqueueVolumeCheck(of: supervisor.kept[entry.slot], .use)
             }
-            if !follows { execute(supervisor.restart(entry.slot, at: now)) }
-            schedule(spec)
+            if !follows { performSupervisorActions(supervisor.restart(entry.slot, at: now)) }
+            trackSchedule(of: spec)
         }
     }
 
-    func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceSupervisor.Placement)
+    func saveInstanceFiles(_ spec: WorkloadSpec, number: UInt32, placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
         try carriedVolumes.writeFiles(of: spec, own, placing)
         try files.forInstance(number).save(spec, isWanted: true, by: placement)
-        CompiledFile.save(spec, files.forInstance(number))
+        CompiledConfigFile.save(spec, files.forInstance(number))
     }
 
     // MARK: Stopping instances
 
-    private func stop(_ slot: Slot, because why: String, _ placing: PlacementContext, at now: MonotonicTime) {
+    private func stopInstance(
+        _ slot: Slot, because why: String, _ placing: PlacementContext, at now: MonotonicTime
+    ) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
@@ -218,21 +231,26 @@ extension Runner {
         let isStop = placing.works[slot.workload]?.shouldRun == false
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
-        stop(entry, isStop: isStop, at: now)
+        stopInstance(entry, keepsRecord: isStop, at: now)
         // When the last regular instance stops, also stop old versions that are being replaced, and overlapping scheduled runs.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtraInstance) else { return }
-        for entry in entries { stop(entry, isStop: false, at: now) }
+        for entry in entries { stopInstance(entry, keepsRecord: false, at: now) }
     }
 
-    func stop(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
+    func stopInstance(
+        _ entry: InstanceSupervisor.SupervisedInstance, keepsRecord isStop: Bool, at now: MonotonicTime
+    ) {
         // Save the stop first, so that the next runner finishes it if this one exits before the program does.
         try? files.forInstance(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
-        execute(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.stopAndRemove(entry.slot, at: now))
+        performSupervisorActions(
+            isStop
+                ? supervisor.stop(entry.slot, at: now) : supervisor.stopAndRemoveInstance(entry.slot, at: now)
+        )
     }
 
     /// Removes stopped instances whose workload was removed, or is running again without them.
-    private func removeStopped(_ placing: PlacementContext, at now: MonotonicTime) {
+    private func removeUnneededStoppedInstances(_ placing: PlacementContext, at now: MonotonicTime) {
         for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
@@ -244,14 +262,14 @@ extension Runner {
             else {
                 continue
             }
-            execute(supervisor.stopAndRemove(entry.slot, at: now))
+            performSupervisorActions(supervisor.stopAndRemoveInstance(entry.slot, at: now))
         }
     }
 
     // MARK: Status
 
     /// Lists the instances in the host status, for `mesh ps` on other hosts.
-    private func publishInstances(_ placing: PlacementContext, at now: MonotonicTime) {
+    private func publishInstanceStatuses(_ placing: PlacementContext, at now: MonotonicTime) {
         let shown = placing.facts.details.instances
         let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
         let wall = WallTime.current()
@@ -260,7 +278,7 @@ extension Runner {
         }
         let instances = entries.sorted { $0.slot < $1.slot }.prefix(Limits.shownInstancesMaximum).map {
             entry in
-            var report = entry.report(at: now)
+            var report = entry.statusReport(at: now)
             report.lastEnd = entry.lastEnd?.withoutOutput ?? ""
             if report.state != .stopped { report.nextRun = timetable.nextStartTime(of: report.workload) }
             return InstanceStatus(report, at: wall, after: former[entry.slot])
@@ -272,18 +290,18 @@ extension Runner {
     }
 }
 
-extension InstanceSupervisor.Kept {
+extension InstanceSupervisor.SupervisedInstance {
     /// Returns whether the instance runs with the order's restart counter `turn`, which means that no restart has been requested since.
     fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
         spec.versionHash(restartCount: turn) == placement.version
     }
 }
 
-extension ProcessEnd {
+extension LauncherExitResult {
     /// The description without the output of the program or its health check.
     fileprivate var withoutOutput: String {
         switch self {
-        case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
+        case .exited(let code, _): LauncherExitResult.exited(code: code, said: "").text
         case .unhealthy: "stopped as unhealthy"
         case .killed, .unseen, .notStarted, .exceeded, .expired, .lost: text
         }

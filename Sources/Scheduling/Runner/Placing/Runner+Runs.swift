@@ -1,4 +1,4 @@
-// Synchronizes this host's jobs with the domain's `RunLedger`, and stores the ledger on disk.
+// Synchronizes this host's jobs with the domain's `JobRunLedger`, and stores the ledger on disk.
 
 import Identity
 import Orders
@@ -7,8 +7,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct DomainRuns {
-    var ledger: RunLedger
+struct DomainJobRunStore {
+    var ledger: JobRunLedger
     /// Since when scheduled runs have waited for the other hosts' statuses.
     fileprivate(set) var waitsSince: MonotonicTime?
     private let file: String
@@ -19,8 +19,8 @@ struct DomainRuns {
         let bytes: [UInt8]? =
             scope == .domain
             ? FileBytes.read(file, limit: Limits.runnerFrameBytesMaximum, followsLink: false) : nil
-        ledger = RunLedger(
-            bytes.flatMap { try? [Slot: RunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
+        ledger = JobRunLedger(
+            bytes.flatMap { try? [Slot: JobRunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
     }
 
     /// Writes the ledger to disk. Errors are ignored, because the other hosts still receive the records if the disk is full.
@@ -31,15 +31,15 @@ struct DomainRuns {
 
 extension PlacementContext {
     /// Updates the ledger after a workload's order has changed.
-    func trackRun(_ run: UInt64?, of name: WorkloadName) {
+    func setCurrentJobRun(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
         runs.ledger.setCurrentRun(run, of: name)
-        if run != nil { for status in placer.otherHostStatuses { runs.ledger.mergeRecords(status) } }
+        if run != nil { for status in placer.otherHostStatuses { runs.ledger.mergeRecords(from: status) } }
     }
 
     /// Writes changed run records to disk and into the host status.
-    fileprivate func publishRuns() {
-        let shown: [Slot: RunRecord] = facts.details.runs
+    fileprivate func publishJobRunRecords() {
+        let shown: [Slot: JobRunRecord] = facts.details.runs
         guard runs.ledger.records != shown else { return }
         runs.save(
             isDurable: runs.ledger.records.contains { $0.value.host == host && shown[$0.key] != $0.value })
@@ -48,17 +48,18 @@ extension PlacementContext {
     }
 
     /// Returns whether the instance has the currently deployed version. Other versions don't count toward the job's run.
-    fileprivate func isCurrent(_ entry: InstanceSupervisor.Kept) -> Bool {
+    fileprivate func hasDeployedVersion(_ entry: InstanceSupervisor.SupervisedInstance) -> Bool {
         entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
     }
 }
 
 extension Runner {
     /// Synchronizes local jobs with the ledger. Must run before the supervisor starts anything.
-    func syncRuns(at now: MonotonicTime) {
+    func syncJobRunsWithLedger(at now: MonotonicTime) {
         guard let placing else { return }
         let wall = WallTime.current()
-        for entry in supervisor.kept.values where entry.spec.restart != .always && placing.isCurrent(entry) {
+        for entry in supervisor.kept.values
+        where entry.spec.restart != .always && placing.hasDeployedVersion(entry) {
             if let state = entry.runState, !entry.run.wasEndedByShutdown {
                 placing.runs.ledger.recordState(
                     state, failures: entry.run.failures, of: entry.slot, on: placing.host, at: wall)
@@ -70,26 +71,28 @@ extension Runner {
             log("not starting \(entry.slot): it already ran on \(record.host)")
             if !end.isClean { monitor.reportFailedRun(end, of: entry, at: now) }
         }
-        placing.publishRuns()
+        placing.publishJobRunRecords()
     }
 
     /// For a job that must run at most once, saves and publishes that the run has begun. Call this before the program starts.
-    func recordRunStart(of entry: InstanceSupervisor.Kept) {
-        guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtraInstance else {
+    func recordJobRunStart(of entry: InstanceSupervisor.SupervisedInstance) {
+        guard let placing, placing.hasDeployedVersion(entry), entry.spec.runsAtMostOnce,
+            !entry.isExtraInstance
+        else {
             return
         }
         placing.runs.ledger.recordState(.begun, of: entry.slot, on: placing.host, at: WallTime.current())
-        placing.publishRuns()
+        placing.publishJobRunRecords()
     }
 
     /// Marks a job's run as open again if an order interrupted it or its program never started. Must run before the supervisor
     /// records the exit.
-    func recordRunExit(_ end: ProcessEnd, of slot: Slot) {
+    func reopenJobRunIfInterrupted(_ end: LauncherExitResult, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
         // Note the shutdown, because a server that the host's shutdown stops exits with 0 and would look like a completed job.
-        if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isInProgress {
+        if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, SystemShutdownDetector.isInProgress {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
         let isInterrupted: Bool = entry.phase.isEnding && end != .expired && !shutdown.isActive
@@ -97,7 +100,7 @@ extension Runner {
             record.state == .begun, record.host == placing.host
         else { return }
         placing.runs.ledger.recordState(.open, of: slot, on: placing.host, at: WallTime.current())
-        placing.publishRuns()
+        placing.publishJobRunRecords()
     }
 
     // MARK: Schedules
@@ -105,22 +108,23 @@ extension Runner {
     /// Skips the scheduled runs that another host has handled.
     ///
     /// - Returns: the workloads whose runs wait for the other hosts' statuses.
-    func syncScheduledRuns(at wall: WallTime) -> Set<WorkloadName> {
+    func syncSchedulesAndListWaiting(at wall: WallTime) -> Set<WorkloadName> {
         guard let placing else { return [] }
-        let entries: [InstanceSupervisor.Kept] = supervisor.kept.values.filter {
+        let entries: [InstanceSupervisor.SupervisedInstance] = supervisor.kept.values.filter {
             $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtraInstance
                 && $0.spec.placement.count != .eachHost
         }
         for (name, own) in Dictionary(grouping: entries, by: \.slot.workload) {
             let times: [WallTime] = own.compactMap { placing.runs.ledger[$0.slot]?.time }
             if times.count == own.count, let time = times.min() {
-                timetable.skip(name, until: time, at: wall, TimeZones.offset)
+                timetable.skipScheduledRuns(of: name, until: time, at: wall, TimeZones.utcOffsetSeconds)
             }
         }
         let now = MonotonicTime.current()
         placing.placer.detectSuspension(at: now)
         let isBehind: Bool =
-            !entries.isEmpty && !(placing.isSynced(at: now) && placing.placer.hasCaughtUp(at: now))
+            !entries.isEmpty
+            && !(placing.isSynced(at: now) && placing.placer.hasHadTimeToSyncStatuses(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
         // Limit the wait, so that a host that stays isolated still runs its schedules.
         guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }
@@ -133,7 +137,7 @@ extension Runner {
         where entry.placement.scope == .domain && entry.isWanted && !entry.isExtraInstance {
             placing.runs.ledger.recordState(.open, time: wall, of: entry.slot, on: placing.host, at: wall)
         }
-        placing.publishRuns()
+        placing.publishJobRunRecords()
     }
 }
 

@@ -19,8 +19,9 @@ struct ShutdownAnnouncement {
     ///   - isWritten: whether the shared store has the status that announces the shutdown.
     ///   - isAlone: whether all other hosts are known to be down.
     ///   - lastHeartbeat: when another host's heartbeat last arrived.
-    mutating func advance(
-        isWritten: Bool, isAlone: Bool, lastHeartbeat: MonotonicTime?, at now: MonotonicTime
+    mutating func updateAndCheckComplete(
+        isStatusWritten isWritten: Bool, areOtherHostsDown isAlone: Bool, lastHeartbeat: MonotonicTime?,
+        at now: MonotonicTime
     ) -> Bool {
         guard now < deadline, !isAlone else { return true }
         if isWritten, writtenAt == nil { writtenAt = now }

@@ -27,7 +27,7 @@ final class ShutdownSequence {
         case stopAll
     }
 
-    private let launch: Launch
+    private let launch: LauncherSpawner
     private let log: (String) -> Void
     /// The deadline for other hosts to take over, or nil if the host isn't shutting down.
     private var handoverDeadline: MonotonicTime?
@@ -35,7 +35,7 @@ final class ShutdownSequence {
     private var step: ShutdownStep?
     private var announcement: ShutdownAnnouncement?
 
-    init(launch: Launch, log: @escaping (String) -> Void) {
+    init(launch: LauncherSpawner, log: @escaping (String) -> Void) {
         self.launch = launch
         self.log = log
     }
@@ -47,10 +47,10 @@ final class ShutdownSequence {
 
     func begin(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime) {
         handoverDeadline = now + Limits.handOverDuration
-        let names: [String] = movableContainers(supervisor).map(\.description)
+        let names: [String] = movableContainerWorkloads(supervisor).map(\.description)
         guard !names.isEmpty,
-            let process = launch.runInProcessGroup(
-                mesh: [MeshPaths.ownFilesSubcommand] + names, with: launch.commandVariables)
+            let process = launch.startMeshCommandInNewGroup(
+                [MeshPaths.ownFilesSubcommand] + names, with: launch.commandVariables)
         else {
             placing?.isShuttingDown = true
             return
@@ -59,7 +59,7 @@ final class ShutdownSequence {
     }
 
     /// Returns the running single-instance container workloads that have no home host, and so could move.
-    private func movableContainers(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
+    private func movableContainerWorkloads(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
         supervisor.kept.values.filter { entry in
             let placement: PlacementSettings = entry.spec.placement
             return entry.placement.scope == .domain && entry.isRunning && placement.home.isEmpty
@@ -80,7 +80,7 @@ final class ShutdownSequence {
             let hasEnded: Bool = ChildProcess.reapIfEnded(process) != nil
             guard hasEnded || until <= now else { return nil }
             if !hasEnded { kill(-process, SIGKILL) }
-            let marked: [WorkloadName] = movableContainers(supervisor).filter {
+            let marked: [WorkloadName] = movableContainerWorkloads(supervisor).filter {
                 access(launch.files.paths.localDataMarkerFile(of: $0), F_OK) == 0
             }
             for name in marked {
@@ -90,18 +90,19 @@ final class ShutdownSequence {
             placing?.isShuttingDown = true
             step = nil
         case nil:
-            guard isAnnouncementComplete(supervisor, placing, at: now), isHandedOver(placing, at: now) else {
+            guard isAnnouncementComplete(supervisor, placing, at: now), isHandoverFinished(placing, at: now)
+            else {
                 return nil
             }
-            guard hasCopiedVolumes(placing) else { return finish() }
+            guard hasVolumesWithCopies(placing) else { return finish() }
             step = .endingPrograms
             return .stopAllButStore
         case .endingPrograms?:
             guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
             else { return nil }
             guard
-                let process = launch.runInProcessGroup(
-                    mesh: [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
+                let process = launch.startMeshCommandInNewGroup(
+                    [VolumeRecord.lastCopiesSubcommand], with: launch.commandVariables)
             else { return finish() }
             let until: MonotonicTime = min(
                 now + Limits.lastCopiesDuration, handoverDeadline + Limits.closingDuration)
@@ -122,7 +123,7 @@ final class ShutdownSequence {
         return .stopAll
     }
 
-    private func hasCopiedVolumes(_ placing: PlacementContext?) -> Bool {
+    private func hasVolumesWithCopies(_ placing: PlacementContext?) -> Bool {
         guard let placing else { return false }
         return placing.works.values.contains {
             $0.homeHost == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
@@ -143,16 +144,16 @@ final class ShutdownSequence {
         let isSynced: Bool = placing.isSynced(at: now)
         var current: ShutdownAnnouncement = announcement ?? ShutdownAnnouncement(at: now)
         defer { announcement = current }
-        return current.advance(
-            isWritten: isSynced && placer.hostStatus.duty == .drained && !placing.hasUnpublishedStatus,
-            isAlone: isSynced && placer.hasCaughtUp(at: now)
+        return current.updateAndCheckComplete(
+            isStatusWritten: isSynced && placer.hostStatus.duty == .drained && !placing.hasUnpublishedStatus,
+            areOtherHostsDown: isSynced && placer.hasHadTimeToSyncStatuses(at: now)
                 && !placer.otherHostStatuses.contains { placer.isAlive($0.host, at: now) },
             lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
     /// Returns whether the handover is over: no remaining instance can move to another host, the deadline has passed, or this
     /// host isn't in sync with a domain.
-    private func isHandedOver(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
+    private func isHandoverFinished(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
             return true
         }
@@ -160,7 +161,7 @@ final class ShutdownSequence {
         return !placer.hostStatus.assignments.contains { slot, claim in
             !claim.hasFinishedRun && !placing.facts.details.returning.contains(slot.workload)
                 && placing.works[slot.workload]?.homeHost.isEmpty == true
-                && placer.hostResponses(to: slot.workload).contains {
+                && placer.placementReports(for: slot.workload).contains {
                     $0.host != placing.host && $0.runsOrCouldRun
                 }
         }

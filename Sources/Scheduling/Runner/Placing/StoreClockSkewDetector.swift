@@ -31,7 +31,9 @@ struct StoreClockSkewDetector {
         latest = FileBytes.readText(path).flatMap { Int64($0) } ?? 0
     }
 
-    func isAhead(of now: WallTime) -> Bool { latest - now.seconds > StoreClockSkewDetector.leadSeconds }
+    func isLastWriteInFuture(at now: WallTime) -> Bool {
+        latest - now.seconds > StoreClockSkewDetector.leadSeconds
+    }
 
     mutating func noteWrite(at now: WallTime) {
         guard now.seconds - latest >= StoreClockSkewDetector.noteIntervalSeconds else { return }

@@ -25,8 +25,8 @@ struct StoreRelay {
     private let runner: Int32
     private let commands: Int32
     private let events: Int32
-    private var replies = RedisReplies()
-    private var messages = RedisReplies()
+    private var replies = RedisReplyParser()
+    private var messages = RedisReplyParser()
     private var incoming: [UInt8] = []
     private var expected: [ExpectedReply] = []
     /// The keys that are being read. The value is true if the key has changed again meanwhile, and so must be read once more.
@@ -43,8 +43,8 @@ struct StoreRelay {
 
     private init?(_ path: String) {
         runner = Socket.connected(to: path, isBlocking: false) ?? -1
-        commands = ServiceCall.connect("state.mesh", port: 6379)
-        events = ServiceCall.connect("state.mesh", port: 6379)
+        commands = MeshServiceConnector.connect("state.mesh", port: 6379)
+        events = MeshServiceConnector.connect("state.mesh", port: 6379)
         guard runner >= 0, commands >= 0, events >= 0 else {
             let line = Array(
                 "cannot connect to the runner at \(path) or to state.mesh: errno \(errno)\n".utf8)
@@ -55,28 +55,35 @@ struct StoreRelay {
 
     private mutating func runEventLoop() -> Int32 {
         enqueueForRunner(.relay)
-        enqueueForRunner(.told(key: SharedStore.routeKey, value: []))
+        enqueueForRunner(.told(key: DomainStoreState.routeKey, value: []))
         enqueueCommand(["CONFIG", "SET", "notify-keyspace-events", "K$g"], .nothing)
-        guard flush(),
-            send(events, RedisReplies.command([Array("PSUBSCRIBE".utf8), Array("__keyspace@0__:*".utf8)])),
-            send(events, RedisReplies.command([Array("SUBSCRIBE".utf8), Array(SharedStore.beatKey.utf8)]))
+        guard flushOutput(),
+            send(
+                events,
+                RedisReplyParser.encodeCommand([Array("PSUBSCRIBE".utf8), Array("__keyspace@0__:*".utf8)])),
+            send(
+                events,
+                RedisReplyParser.encodeCommand([
+                    Array("SUBSCRIBE".utf8), Array(DomainStoreState.beatKey.utf8),
+                ]))
         else { return 1 }
         var isListening = false
-        while flush() {
+        while flushOutput() {
             var polled = [runner, commands, events].map(Poll.Source.input)
             guard Poll.wait(for: &polled) != .failed else { return 1 }
             if polled[1].isReady {
                 guard let piece = Socket.receive(from: commands) else { return 1 }
-                replies.add(piece[...])
+                replies.appendInput(piece[...])
                 while let reply = try? replies.next() { guard handleReply(reply) else { return 1 } }
             }
             if polled[2].isReady {
                 guard let piece = Socket.receive(from: events) else { return 1 }
-                messages.add(piece[...])
+                messages.appendInput(piece[...])
                 while let message = try? messages.next() {
                     guard handleNotification(message) else { return 1 }
                     // List the keys only once the subscription is confirmed, so that no change is missed between reading and listening.
-                    if !isListening, ServiceCall.isConfirmation(message, of: "subscribe") {
+                    if !isListening, MeshServiceConnector.isSubscriptionConfirmation(message, of: "subscribe")
+                    {
                         isListening = true
                         enqueueCommand(["KEYS", "*"], .keys)
                     }
@@ -93,16 +100,16 @@ struct StoreRelay {
 
     // MARK: Input from the shared state
 
-    private mutating func handleReply(_ reply: RedisReplies.Reply) -> Bool {
+    private mutating func handleReply(_ reply: RedisReplyParser.Reply) -> Bool {
         guard !expected.isEmpty else { return false }
         switch (expected.removeFirst(), reply) {
         case (.value(let key), _):
             if case .text(let value) = reply {
                 enqueueForRunner(.told(key: String(decoding: key, as: UTF8.self), value: value))
             }
-            if reads.removeValue(forKey: key) == true { read(key) }
+            if reads.removeValue(forKey: key) == true { requestValue(forKey: key) }
         case (.keys, .list(let keys)):
-            for case .text(let key) in keys { read(key) }
+            for case .text(let key) in keys { requestValue(forKey: key) }
             enqueueCommand(["PING"], .end)
         case (.end, _): enqueueForRunner(.told(key: "", value: []))
         default: break
@@ -110,29 +117,29 @@ struct StoreRelay {
         return true
     }
 
-    private mutating func handleNotification(_ message: RedisReplies.Reply) -> Bool {
+    private mutating func handleNotification(_ message: RedisReplyParser.Reply) -> Bool {
         guard case .list(let parts) = message, case .text(let kind)? = parts.first else { return false }
         if kind == Array("message".utf8), parts.count == 3, case .text(let beat) = parts[2] {
-            enqueueForRunner(.told(key: SharedStore.beatKey, value: beat))
+            enqueueForRunner(.told(key: DomainStoreState.beatKey, value: beat))
         } else if kind == Array("pmessage".utf8), parts.count == 4, case .text(let channel) = parts[2],
             let colon = channel.firstIndex(of: UInt8(ascii: ":"))
         {
-            read(Array(channel[(colon + 1)...]))
+            requestValue(forKey: Array(channel[(colon + 1)...]))
         }
         return true
     }
 
-    private mutating func read(_ key: [UInt8]) {
+    private mutating func requestValue(forKey key: [UInt8]) {
         let isBeingRead: Bool = reads[key] != nil
         reads[key] = isBeingRead
         guard !isBeingRead else { return }
         expected.append(.value(key: key))
-        toState += RedisReplies.command([Array("GET".utf8), key])
+        toState += RedisReplyParser.encodeCommand([Array("GET".utf8), key])
     }
 
     private mutating func enqueueCommand(_ words: [String], _ reply: ExpectedReply) {
         expected.append(reply)
-        toState += RedisReplies.command(words.map { Array($0.utf8) })
+        toState += RedisReplyParser.encodeCommand(words.map { Array($0.utf8) })
     }
 
     // MARK: Input from the runner
@@ -141,8 +148,8 @@ struct StoreRelay {
         while let body = try LengthPrefix.takeFrame(from: &incoming, atMost: Limits.runnerFrameBytesMaximum) {
             guard case .tell(let key, let value) = try RunnerAnswer(canonical: body) else { return false }
             expected.append(.nothing)
-            let command: String = SharedStore.isMessage(key) ? "PUBLISH" : "SET"
-            toState += RedisReplies.command([Array(command.utf8), Array(key.utf8), value])
+            let command: String = DomainStoreState.isMessageKey(key) ? "PUBLISH" : "SET"
+            toState += RedisReplyParser.encodeCommand([Array(command.utf8), Array(key.utf8), value])
         }
         return true
     }
@@ -151,7 +158,7 @@ struct StoreRelay {
         toRunner += LengthPrefix.frame(request.encoded())
     }
 
-    private mutating func flush() -> Bool {
+    private mutating func flushOutput() -> Bool {
         defer { (toState, toRunner) = ([], []) }
         return send(commands, toState) && send(runner, toRunner)
     }
@@ -163,7 +170,7 @@ struct StoreRelay {
 }
 
 /// Connections of mesh's own programs to services of the mesh.
-enum ServiceCall {
+enum MeshServiceConnector {
     /// Connects to a service by name over TCP. Returns the socket, or -1 with errno set.
     static func connect(_ name: String, port: UInt16) -> Int32 {
         guard let address = try? ResolvedAddress.resolveAll(of: name, port: port, family: AF_INET).first
@@ -174,7 +181,7 @@ enum ServiceCall {
         return Socket.connected(to: address, isBlocking: true) { Socket.set(.noDelay, on: $0) } ?? -1
     }
 
-    static func isConfirmation(_ message: RedisReplies.Reply, of kind: String) -> Bool {
+    static func isSubscriptionConfirmation(_ message: RedisReplyParser.Reply, of kind: String) -> Bool {
         guard case .list(let parts) = message else { return false }
         return parts.first == .text(Array(kind.utf8))
     }

@@ -6,19 +6,19 @@ import SystemIO
 import Workloads
 
 struct UsageAverager {
-    private struct Series {
+    private struct SampleSeries {
         let process: Int32
         var samples: [(time: MonotonicTime, usage: ProcessUsage)]
     }
 
-    private var series: [Slot: Series] = [:]
+    private var series: [Slot: SampleSeries] = [:]
 
     /// Adds a usage sample.
     ///
     /// - Parameter process: the instance's launcher. Samples of an earlier launcher are discarded.
     mutating func addSample(_ slot: Slot, _ process: Int32, _ usage: ProcessUsage, at now: MonotonicTime) {
-        var known = series[slot] ?? Series(process: process, samples: [])
-        if known.process != process { known = Series(process: process, samples: []) }
+        var known = series[slot] ?? SampleSeries(process: process, samples: [])
+        if known.process != process { known = SampleSeries(process: process, samples: []) }
         known.samples.removeAll { now - $0.time > Limits.usageWindow }
         known.samples.append((now, usage))
         series[slot] = known

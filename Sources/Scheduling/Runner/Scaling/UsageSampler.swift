@@ -11,7 +11,7 @@ final class UsageSampler {
     /// When to sample next, or nil if no instance is autoscaled.
     private(set) var next: MonotonicTime?
 
-    func sample(
+    func sampleUsageIfDue(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
         at now: MonotonicTime
     ) {

@@ -11,30 +11,31 @@ import Workloads
 
 extension Runner {
     /// Tracks a spec's schedule from now, or from where the previous runner stopped.
-    func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
+    func trackSchedule(of spec: WorkloadSpec, since last: WallTime? = nil) {
         let schedule = spec.withProgramTimeZone(spec.schedule)
         let now = WallTime.current()
-        let isNew = timetable.setSchedule(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
+        let isNew = timetable.setSchedule(
+            schedule, of: spec.workload, last: last, at: now, TimeZones.utcOffsetSeconds)
         // Store the start time of a new schedule, so that the next runner can catch up on missed runs.
         guard isNew, last == nil else { return }
         for entry in supervisor.instances(of: spec.workload) {
-            files.forInstance(entry.slot.number).saveScheduleTime(now, of: spec.workload)
+            files.forInstance(entry.slot.number).saveLastScheduleCheckTime(now, of: spec.workload)
         }
     }
 
     /// Starts the scheduled workloads that are due.
-    func startScheduled() {
+    func startDueScheduledRuns() {
         let now = WallTime.current()
         guard timetable.next != nil else { return }
-        let waiting: Set<WorkloadName> = syncScheduledRuns(at: now)
-        for name in timetable.takeDueWorkloads(at: now, but: waiting, TimeZones.offset) {
+        let waiting: Set<WorkloadName> = syncSchedulesAndListWaiting(at: now)
+        for name in timetable.takeDueWorkloads(at: now, excluding: waiting, TimeZones.utcOffsetSeconds) {
             recordScheduledRun(of: name, at: now)
             for entry in supervisor.instances(of: name) {
-                files.forInstance(entry.slot.number).saveScheduleTime(now, of: name)
+                files.forInstance(entry.slot.number).saveLastScheduleCheckTime(now, of: name)
             }
             let (orders, isLeftOut) = supervisor.startScheduledRun(for: name, at: MonotonicTime.current())
             if isLeftOut { log("skipping a scheduled run of \(name): still running") }
-            execute(orders)
+            performSupervisorActions(orders)
         }
     }
 
@@ -49,28 +50,30 @@ extension Runner {
 
     func instanceReports() -> [ManagedWorkload] {
         supervisor.kept.values.sorted { $0.slot < $1.slot }.map { entry in
-            var report = entry.report(at: MonotonicTime.current())
+            var report = entry.statusReport(at: MonotonicTime.current())
             if report.state != .stopped { report.nextRun = timetable.nextStartTime(of: report.workload) }
-            report.scale = scaleDescription(of: report)
+            report.scale = autoscalingDescription(of: report)
             return report
         }
     }
 
     /// Returns a workload's autoscaled instance count and the reason for it, for display. Empty except for instance 0 of an
     /// autoscaled workload.
-    private func scaleDescription(of entry: ManagedWorkload) -> String {
+    private func autoscalingDescription(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
         return (entry.isPlaced ? placing : own)?.placer.scalingDescription(of: entry.workload) ?? ""
     }
 }
 
-extension ManagedFiles {
+extension ManagedInstanceFiles {
     /// Stores the time up to which the workload's schedule was followed.
-    func saveScheduleTime(_ time: WallTime, of name: WorkloadName) {
-        TimeFile.write(time, in: directory(name) + "/time")
+    func saveLastScheduleCheckTime(_ time: WallTime, of name: WorkloadName) {
+        TimestampFile.write(time, to: directory(name) + "/time")
     }
 
-    func scheduleTime(of name: WorkloadName) -> WallTime? { TimeFile.time(in: directory(name) + "/time") }
+    func lastScheduleCheckTime(of name: WorkloadName) -> WallTime? {
+        TimestampFile.read(from: directory(name) + "/time")
+    }
 }
 
 extension WorkloadSpec {
@@ -85,12 +88,12 @@ extension WorkloadSpec {
 }
 
 /// Reads and writes a file that holds one timestamp, in milliseconds since 1970.
-enum TimeFile {
-    static func write(_ time: WallTime, in path: String) {
+enum TimestampFile {
+    static func write(_ time: WallTime, to path: String) {
         try? FileBytes.replace(path, with: Array("\(time.milliseconds)".utf8))
     }
 
-    static func time(in path: String) -> WallTime? {
+    static func read(from path: String) -> WallTime? {
         FileBytes.read(path, limit: 32, followsLink: false)
             .flatMap { Int64(String(decoding: $0, as: UTF8.self)) }.map { WallTime(milliseconds: $0) }
     }

@@ -7,7 +7,7 @@ enum TimeZones {
     /// Returns the seconds by which a time zone is ahead of UTC at `moment`.
     ///
     /// - Parameter name: a zone such as `Europe/Berlin`; nil for the host's zone.
-    static func offset(_ name: String?, _ moment: Int64) -> Int64 {
+    static func utcOffsetSeconds(ofZone name: String?, at moment: Int64) -> Int64 {
         // Changing `TZ` is safe, because no launcher inherits it and the runner's log is in UTC.
         if getenv("TZ").map({ String(cString: $0) }) != name {
             if let name { setenv("TZ", name, 1) } else { unsetenv("TZ") }

@@ -9,7 +9,7 @@ import SystemIO
 
 package enum AlertDelivery {
     package struct Failure: Error {
-        let kind: DeliveryFailure
+        let kind: AlertDeliveryFailure
         var detail = ""
         /// The delay in seconds that the receiver requested with `Retry-After`.
         var retryAfter: Int?
@@ -24,7 +24,9 @@ package enum AlertDelivery {
         let hex = getenv(AlertMessage.variable).map { String(cString: $0) } ?? ""
         unsetenv(AlertMessage.variable)
         guard let message = [UInt8](hex: hex).flatMap(AlertMessage.init(canonical:)) else { exit(64) }
-        if message.isProbe { exit(isReachable(message.receiver) ? 0 : DeliveryFailure.unreachable.rawValue) }
+        if message.isProbe {
+            exit(isReachable(message.receiver) ? 0 : AlertDeliveryFailure.unreachable.rawValue)
+        }
         do throws(Failure) { try send(message) } catch {
             let line =
                 "\(WallTime.rfc3339(seconds: WallTime.currentSeconds())) \(message.receiver.label): \(error.text)"
@@ -61,7 +63,7 @@ package enum AlertDelivery {
         guard !run.hasSucceeded || message.receiver.form != .mail && !(200..<300).contains(answer) else {
             return
         }
-        let kind: DeliveryFailure =
+        let kind: AlertDeliveryFailure =
             switch code {
             case 28 where figures[1] ?? 0 > 0: .unanswered
             case 6, 7, 28: .unreachable

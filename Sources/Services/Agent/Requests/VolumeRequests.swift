@@ -246,7 +246,7 @@ final class VolumeRequests {
         try StoredVolumeCopy(of: record.volumes, paths).adopt(
             record, only: wanted.filter(record.volumes.contains),
             keeping: isLoss ? try departedVolumes(of: record) : [],
-            takeover: isLoss ? record.takeover(at: VolumeRecords.currentMilliseconds) : nil)
+            takeover: isLoss ? record.makeTakeoverRecord(at: VolumeRecords.currentMilliseconds) : nil)
     }
 
     /// Throws if a volume was restored on this host after `copy` was made. A restore can finish during a move, and the move must
@@ -283,7 +283,7 @@ final class VolumeRequests {
     /// Deletes or sets aside this host's copies of a volume.
     ///
     /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
-    func dropCopies(_ volume: String, _ lineages: [String: Lineage]) throws {
+    func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
         for record in VolumeRecords(paths: paths).copies(of: [volume]) {

@@ -40,12 +40,14 @@ package struct StoredHistory {
             ? FileBytes.entryNames(inDirectory: paths.otherHistoriesDirectory).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.loadOrCreate(paths)
         for host in hosts {
-            read("\(paths.otherHistoriesDirectory)/\(host)", of: host, key.map { SealKey(of: $0.key) })
+            read(
+                "\(paths.otherHistoriesDirectory)/\(host)", of: host,
+                key.map { SealDecryptionKey(of: $0.key) })
         }
         events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
     }
 
-    private mutating func read(_ directory: String, of host: String, _ reader: SealKey?) {
+    private mutating func read(_ directory: String, of host: String, _ reader: SealDecryptionKey?) {
         // Remove duplicates, because an entry that has moved to another page may briefly be in both.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
         for name in FileBytes.entryNames(inDirectory: directory) where Int(name) != nil {

@@ -22,7 +22,7 @@ struct HostBalance {
     func instances(on host: String) -> Int? { status(of: host)?.instanceCount }
 
     /// Returns the cause of a host's resource pressure, or nil unless the pressure is acute.
-    func pressure(on host: String) -> HostPressure.Cause? {
+    func pressure(on host: String) -> HostResourcePressure.Cause? {
         status(of: host)?.details.pressure.flatMap { $0.isAcute ? $0.cause : nil }
     }
 

@@ -37,8 +37,8 @@ package struct HostMetrics {
     /// The `machine` member of `mesh top --json`.
     var json: JSON {
         let usage = HostUsage(diskOf: paths.state)
-        var reading = PressureMonitor.Reading()
-        reading.read(memory: usage.memory, stalls: usage.stalls)
+        var reading = ResourcePressureMonitor.Reading()
+        reading.parseMemoryStats(meminfo: usage.memory, pressure: usage.stalls)
         func number(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
         return .object([
             "host": .text(ImageHost.name(paths)), "processors": .number(HostUsage.processors),

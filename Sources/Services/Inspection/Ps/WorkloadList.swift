@@ -52,7 +52,9 @@ struct WorkloadList {
             if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
                 let text = try hosts.wording(of: try hosts.resolved(waitReason))
                 for slot in waiting { waits[slot] = text }
-            } else if let answer = view.hostResponses(to: work.workload).first(where: { $0.host == list.host }
+            } else if let answer = view.placementReports(for: work.workload).first(where: {
+                $0.host == list.host
+            }
             ) {
                 for slot in missing { waits[slot] = "for a host: \(answer.host) \(answer.wording)" }
             }

@@ -29,7 +29,7 @@ struct PlacementExplanation {
         }
         takeover = try TakeoverReport(group, hosts)
         let home = try hosts.allHosts().first { $0.hostStatus.host == group.home }?.hostStatus
-        lastTakeover = home?.details.record(of: group.volumes[0])?.takeover?.wording(on: group.home)
+        lastTakeover = home?.details.volumeRecord(of: group.volumes[0])?.takeover?.wording(on: group.home)
     }
 
     var text: String {

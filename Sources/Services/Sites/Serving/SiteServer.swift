@@ -61,7 +61,7 @@ struct SiteServer {
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let isUp: Bool = row?.state == .running || row?.state == .ending
         let held: [ServicePort] = isUp ? standing?.decodedConfiguration?.publish.map(\.port) ?? [] : []
-        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?
+        let gateway = StoredOrders.order(PlacementOrder.storeKey(of: .gateway), .host, in: paths)?.spec?
             .decodedConfiguration
         let (ports, obstacles) = SiteController.ports(
             of: plan, held: held, gateway: gateway?.publish ?? [], obstacle: bindError)
@@ -174,7 +174,7 @@ struct SiteServer {
             + (hasLivePorts ? [SiteServer.livePortsMark] : [])
         // Use a short stop timeout, because a stopping Caddy no longer listens while it waits for its open streams.
         spec.stopTimeout = .seconds(2)
-        return spec.embedding(configuration, continuing: nil)
+        return spec.embedding(configuration, runningSpec: nil)
     }
 
     // MARK: Caddy's config

@@ -33,11 +33,11 @@ extension ManagedVolume {
     /// Moves the directory `source` into place as this volume, superseding all other versions. The previous directory is set aside.
     ///
     /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
-    package func replace(by source: String, lineage: Lineage? = nil, _ paths: MeshPaths) throws {
+    package func replace(by source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {
-            var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
+            var record = VolumeLineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
             // Record now whether the directory has entries. The check before a service starts can then detect a change, even if
             // the service stays stopped for a long time.
             record.hadEntries = (try? MarkerAttribute.observedState(of: source))?.isEmpty == false

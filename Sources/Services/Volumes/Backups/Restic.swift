@@ -68,7 +68,7 @@ final class Restic {
     /// Creates a backup of `volumes`.
     ///
     /// - Parameter tree: the directory that contains the volumes under their names.
-    func backUp(_ volumes: [String], _ lineages: [String: Lineage], in tree: String) throws {
+    func backUp(_ volumes: [String], _ lineages: [String: VolumeLineage], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
         let tags: [String] = try backups().tags(of: volumes, lineages)
         let words = ["backup", "--host", "mesh", "--tag", tags.joined(separator: ","), "--"] + names
@@ -91,7 +91,7 @@ final class Restic {
     /// Deletes the backups beyond the retention `count`. This needs an exclusive lock, so a few may remain until the next run if
     /// another host is using the repository.
     func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
-        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
+        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
         // Delete nothing if a volume is now on hold. A held volume has no lineage (version history) to compare the backups with.
         guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
         let expired: [String] = try backups().expiredBackups(

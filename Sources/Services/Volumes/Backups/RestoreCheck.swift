@@ -95,7 +95,7 @@ struct RestoreCheck {
         }
         let file = FilePath.directory(of: tree) + "/trial.yaml"
         try KeyFiles.replace(
-            file, Array(YAMLText.configFileText(isolatedConfiguration(original, volumes)).utf8))
+            file, Array(ConfigYAMLWriter.configFileText(isolatedConfiguration(original, volumes)).utf8))
         try launch(file)
     }
 

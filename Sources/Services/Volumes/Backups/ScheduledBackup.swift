@@ -148,7 +148,7 @@ package struct ScheduledBackup {
         // snapshot.
         if !new.isEmpty { RestoreCheck.waitForLiveServices(of: group, paths) }
         try VolumeExaminer(group, paths).verify(group)
-        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
+        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
         for member in group.members { try runPreBackupCommand(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy

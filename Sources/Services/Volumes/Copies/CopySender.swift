@@ -102,7 +102,7 @@ package final class CopySender {
         var record = record
         record.lineages = LineageRecords(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
-        let same: VolumeRecord? = holder?.details.copies(of: record.volumes).first {
+        let same: VolumeRecord? = holder?.details.volumeCopies(containing: record.volumes).first {
             snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSame(record, as: $0)
         }
         if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,
@@ -166,7 +166,7 @@ package final class CopySender {
     package static func dropSurplusCopies(
         _ group: VolumeGroup, besides served: [String], _ view: VolumeView, _ paths: MeshPaths
     ) {
-        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
         // Send no drop request without lineages (version histories), because the receiving host would treat it as a user's
         // explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }

@@ -89,7 +89,7 @@ package enum MovedVolumeCleanup {
             receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
-        let own: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        let own: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
         // Require a lineage (version history) for each existing data volume. A directory on a reattached disk may have lost its
         // lineage, and descent then can't be proved.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
@@ -100,7 +100,8 @@ package enum MovedVolumeCleanup {
 
     /// Queries the home host for its volumes' lineages. Returns nil if that host isn't listed, or runs an earlier release without
     /// lineages. Throws if it doesn't respond, so that the job is retried.
-    private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String: Lineage]?
+    private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String:
+        VolumeLineage]?
     {
         guard let hosts = try DomainHosts.connectIfSynced(paths)?.allHosts() else {
             throw CommandError.silence

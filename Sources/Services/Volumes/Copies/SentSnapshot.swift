@@ -7,7 +7,7 @@ import SystemIO
 
 struct SentSnapshot {
     let digest: [UInt8]
-    let lineages: [String: Lineage]
+    let lineages: [String: VolumeLineage]
 
     private static func file(for host: String, in directory: String) -> String { "\(directory)/sent-\(host)" }
 
@@ -25,7 +25,7 @@ extension SentSnapshot {
     init?(to host: String, in directory: String) {
         guard let bytes = FileBytes.read(SentSnapshot.file(for: host, in: directory)),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)), let digest = try? fields.bytes(0),
-            let lineages = try? [String: Lineage](fields, 1),
+            let lineages = try? [String: VolumeLineage](fields, 1),
             FileBytes.read(directory + "/index", limit: 256 << 20).map({ BLAKE2b.hash($0) }) == digest
         else { return nil }
         self.init(digest: digest, lineages: lineages)

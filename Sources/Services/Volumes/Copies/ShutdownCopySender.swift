@@ -32,7 +32,7 @@ package enum ShutdownCopySender {
         // Include every reachable host that has a copy. A host that is also shutting down gets no new copies, but still accepts
         // updates.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
-            $0.host != group.home && !$0.details.copies(of: group.volumes).isEmpty
+            $0.host != group.home && !$0.details.volumeCopies(containing: group.volumes).isEmpty
         }.map(\.host)
         // If a host with a copy fails, for example because its disk is full, send a copy to the next candidate instead.
         let targets: [String] =

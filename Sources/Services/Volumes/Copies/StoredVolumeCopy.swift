@@ -120,7 +120,7 @@ package struct StoredVolumeCopy {
     ///   - takeover: the note for each volume's record, if the copy replaces a lost home host.
     package func adopt(
         _ record: VolumeRecord, only wanted: [String], keeping departed: [String] = [],
-        takeover: VolumeRecord.TakeoverNote? = nil
+        takeover: VolumeRecord.TakeoverRecord? = nil
     ) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
@@ -152,7 +152,7 @@ package struct StoredVolumeCopy {
     ///
     /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
     package func removeOrSetAside(
-        after lineages: [String: Lineage], of home: String, keeping departed: [String]
+        after lineages: [String: VolumeLineage], of home: String, keeping departed: [String]
     ) throws {
         guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(

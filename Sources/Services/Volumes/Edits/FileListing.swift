@@ -196,7 +196,7 @@ extension DirectoryMark {
         var listings: [(volume: String, listing: FileListing)]?
         while directory.count > 1 {
             defer { directory = FilePath.directory(of: directory) }
-            let marker: VolumeMarker? = MarkerAttribute.marker(of: directory)
+            let marker: VolumeIdentityMarker? = MarkerAttribute.marker(of: directory)
             // A single file has no marker, so it is identified by its path alone.
             guard marker != nil || FileStatus(directory)?.isDirectory == false else { continue }
             listings = listings ?? FileListing.all(paths)

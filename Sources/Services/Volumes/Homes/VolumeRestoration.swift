@@ -255,7 +255,9 @@ package struct VolumeRestoration {
                 exitCode: 64)
         }
         // Assign new lineage ids, to distinguish a user's explicit restore from an interrupted takeover.
-        record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
+        record.lineages = record.lineages.mapValues {
+            VolumeLineage(id: .random(in: 0 ... .max), point: $0.point)
+        }
         try StoredVolumeCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         recordRestored(
             record.volumes.map { ManagedVolume($0, in: paths) },

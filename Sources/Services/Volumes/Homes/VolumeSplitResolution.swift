@@ -24,7 +24,7 @@ package enum VolumeSplitResolution {
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
             return try BlockedVolume(among: group.volumes, home: host, hosts) != nil
-                || details?.record(of: split.volume)?.epoch ?? 0 > group.epoch
+                || details?.volumeRecord(of: split.volume)?.epoch ?? 0 > group.epoch
                 || group.members.allSatisfy(\.isStopped)
         }
         if try BlockedVolume(among: group.volumes, home: host, hosts) != nil {
@@ -65,7 +65,7 @@ package enum VolumeSplitResolution {
             }
         }
         func has(_ status: HostStatus, _ volume: String) -> Bool {
-            status.details.lineages?[volume]?.isMade ?? (status.details.record(of: volume) != nil)
+            status.details.lineages?[volume]?.isMade ?? (status.details.volumeRecord(of: volume) != nil)
         }
         for volume in group.dataVolumes where !has(status, volume) {
             guard let other = view.hosts.first(where: { has($0.hostStatus, volume) })?.hostStatus.host else {

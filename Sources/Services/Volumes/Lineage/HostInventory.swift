@@ -58,7 +58,7 @@ package enum HostInventory {
     }
 
     /// Returns the lineages (version histories) of the volumes that exist on `host` and aren't blocked.
-    static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: Lineage] {
+    static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: VolumeLineage] {
         let status: HostStatus = try fetchInventory(host, paths)
         return (status.details.lineages ?? [:]).filter {
             $0.value.hold == nil && status.volumes.contains($0.key)

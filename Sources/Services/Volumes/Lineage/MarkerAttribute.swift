@@ -39,7 +39,7 @@ package enum MarkerAttribute {
         }
         // If the directory is still unreadable, as when another user of the host owns it, treat it as non-empty.
         var sighting = VolumeGate.DirectoryState(
-            marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
+            marker: found.flatMap { try? VolumeIdentityMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
         // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
         sighting.disks = MountTable.mountPoints(within: FilePath.resolved(path)).filter {
@@ -49,16 +49,16 @@ package enum MarkerAttribute {
     }
 
     /// Returns the directory's marker, or nil if `path` isn't a readable directory or has no valid marker.
-    static func marker(of path: String) -> VolumeMarker? {
+    static func marker(of path: String) -> VolumeIdentityMarker? {
         var value: [UInt8]? = read(path)?.marker
         if value == nil, errno == EACCES {
             value = (try? runInUserNamespace([path])).map { Array($0.dropFirst()) }
         }
-        return value.flatMap { try? VolumeMarker(canonical: $0) }
+        return value.flatMap { try? VolumeIdentityMarker(canonical: $0) }
     }
 
     /// Writes the marker. Returns false if `path` isn't a directory or the attribute can't be set.
-    static func write(_ marker: VolumeMarker, at path: String) -> Bool {
+    static func write(_ marker: VolumeIdentityMarker, at path: String) -> Bool {
         guard FileStatus(path)?.isDirectory == true else { return false }
         if set(marker.encoded(), at: path) { return true }
         return (errno == EACCES || errno == EPERM)
@@ -75,7 +75,7 @@ package enum MarkerAttribute {
         guard let directory = opendir(path) else { return nil }
         defer { closedir(directory) }
         var value = [UInt8](repeating: 0, count: 128)
-        let count = mesh_get_attribute(dirfd(directory), VolumeMarker.attribute, &value, value.count)
+        let count = mesh_get_attribute(dirfd(directory), VolumeIdentityMarker.attribute, &value, value.count)
         // Read at most three entries. An empty directory has two: `.` and `..`.
         let entries: Int = (0..<3).count { _ in readdir(directory) != nil }
         return (Array(value.prefix(max(0, count))), entries < 3)
@@ -83,7 +83,7 @@ package enum MarkerAttribute {
 
     private static func set(_ value: [UInt8], at path: String) -> Bool {
         // Append `/.` so that a symbolic link is followed.
-        mesh_set_attribute(path + "/.", VolumeMarker.attribute, value, value.count) == 0
+        mesh_set_attribute(path + "/.", VolumeIdentityMarker.attribute, value, value.count) == 0
             && DurableFileOperations.sync(path + "/.")
     }
 }

@@ -11,7 +11,7 @@ struct OutgoingLineages {
     private let paths: MeshPaths
     private let records: LineageRecords
     /// The lineage point of each volume's content that is being sent, created when the content is first offered.
-    private var points: [String: VolumePoint] = [:]
+    private var points: [String: VolumeVersion] = [:]
 
     init(of volumes: [String], _ paths: MeshPaths) {
         self.volumes = volumes
@@ -23,11 +23,11 @@ struct OutgoingLineages {
     ///
     /// - Parameter marks: whether to update the marker. False for PostgreSQL's log, whose batches are too frequent for that.
     /// - Returns: the lineages to send.
-    mutating func offer(to host: String, marks: Bool = true) throws -> [String: Lineage] {
-        var offered: [String: Lineage] = [:]
+    mutating func offer(to host: String, marks: Bool = true) throws -> [String: VolumeLineage] {
+        var offered: [String: VolumeLineage] = [:]
         for volume in volumes {
-            let known: VolumePoint? = points[volume]
-            offered[volume] = try records.withLock(volume) { () throws -> Lineage in
+            let known: VolumeVersion? = points[volume]
+            offered[volume] = try records.withLock(volume) { () throws -> VolumeLineage in
                 guard var record = records.record(of: volume), record.hold == nil,
                     var lineage = record.lineage
                 else {
@@ -36,14 +36,14 @@ struct OutgoingLineages {
                         fix: "see mesh ps")
                 }
                 if known == nil {
-                    lineage.advance(nonce: .random(in: 0 ... .max))
+                    lineage.advanceVersion(nonce: .random(in: 0 ... .max))
                     if marks,
                         MarkerAttribute.write(lineage.marker, at: ManagedVolume(volume, in: paths).directory)
                     {
                         record.marked = lineage.point
                     }
                 }
-                lineage.recordOffer(known ?? lineage.point, to: host)
+                lineage.recordOfferedVersion(known ?? lineage.point, to: host)
                 record.lineage = lineage
                 try records.write(record, of: volume)
                 lineage.point = known ?? lineage.point
@@ -60,7 +60,7 @@ struct OutgoingLineages {
         for (volume, point) in points {
             records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return }
-                record.lineage?.recordConfirmation(point, by: host)
+                record.lineage?.recordConfirmedVersion(point, by: host)
                 try? records.write(record, of: volume)
             }
         }

@@ -13,7 +13,7 @@ import SystemIO
 import Workloads
 
 package struct VolumeExaminer {
-    private let requests: [VolumeExamination]
+    private let requests: [VolumeCheckRequest]
     private let paths: MeshPaths
     private let records: LineageRecords
     private let own: String
@@ -23,10 +23,10 @@ package struct VolumeExaminer {
     private var isStandaloneHost: Bool { requests[0].home.isEmpty }
 
     package init(_ group: VolumeGroup, _ paths: MeshPaths) {
-        self.init(group.members.map { VolumeExamination($0.spec) }, paths)
+        self.init(group.members.map { VolumeCheckRequest($0.spec) }, paths)
     }
 
-    private init(_ requests: [VolumeExamination], _ paths: MeshPaths) {
+    private init(_ requests: [VolumeCheckRequest], _ paths: MeshPaths) {
         self.requests = requests
         self.paths = paths
         records = LineageRecords(paths: paths)
@@ -36,25 +36,26 @@ package struct VolumeExaminer {
 
     // MARK: Checks requested by the runner
 
-    /// Runs the hidden subcommand `VolumeExamination.subcommand`.
+    /// Runs the hidden subcommand `VolumeCheckRequest.subcommand`.
     package static func run(_ words: [String]) -> Never {
-        guard let occasion = words.first.flatMap(VolumeExamination.Occasion.init),
-            let bytes = getenv(VolumeExamination.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }),
-            let request = try? VolumeExamination(canonical: bytes)
+        guard let occasion = words.first.flatMap(VolumeCheckRequest.Trigger.init),
+            let bytes = getenv(VolumeCheckRequest.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }
+            ),
+            let request = try? VolumeCheckRequest(canonical: bytes)
         else { exit(2) }
         exit(perform(request, on: occasion, .current()))
     }
 
     /// Performs the requested examination, and returns the subcommand's exit code.
     package static func perform(
-        _ request: VolumeExamination, on occasion: VolumeExamination.Occasion, _ paths: MeshPaths
+        _ request: VolumeCheckRequest, on occasion: VolumeCheckRequest.Trigger, _ paths: MeshPaths
     ) -> Int32 {
         let examiner = VolumeExaminer([request], paths)
         do {
             switch occasion {
             case .start, .firstStart:
                 if !examiner.admitsStart(isFirst: occasion == .firstStart) {
-                    return VolumeExamination.heldCode
+                    return VolumeCheckRequest.heldCode
                 }
             case .use: examiner.recordUse()
             case .removal: try ImageVolumes.release(request, paths)
@@ -75,7 +76,7 @@ package struct VolumeExaminer {
         }
         guard isStandaloneHost || mayCreateVolumes else { return false }
         var hosts: [HostStatus] = heard ?? []
-        let settled: [Lineage] = volumes.compactMap(unconfirmedLineage)
+        let settled: [VolumeLineage] = volumes.compactMap(unconfirmedLineage)
         let holders = Set(settled.flatMap(\.history.keys))
         // On the first start, query the other hosts directly, because the stored statuses may be as outdated as this host's disk.
         if isFirst, !isStandaloneHost, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
@@ -94,7 +95,7 @@ package struct VolumeExaminer {
 
     /// Returns the volume's lineage (version history) if other hosts must confirm it. Returns nil if the volume has no lineage,
     /// was explicitly chosen, or is already in use.
-    private func unconfirmedLineage(of volume: String) -> Lineage? {
+    private func unconfirmedLineage(of volume: String) -> VolumeLineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
             !HostInventory.wasJustChosen(volume, paths), !isInUse(volume)
         else { return nil }
@@ -149,11 +150,11 @@ package struct VolumeExaminer {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
             try records.withLock(volume) {
-                let stored: LineageRecord? = records.record(of: volume)
+                let stored: VolumeLineageRecord? = records.record(of: volume)
                 let origin: String? = acceptance == .empty ? nil : self.origin(of: managed, stored)
                 let gate = VolumeGate(
                     sighting: try MarkerAttribute.observedState(of: origin ?? managed.directory))
-                var record: LineageRecord = gate.accept(
+                var record: VolumeLineageRecord = gate.accept(
                     stored, over: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
                     nonce: .random(in: 0 ... .max))
                 record.location = origin ?? (stored?.location ?? "")
@@ -186,9 +187,9 @@ package struct VolumeExaminer {
     }
 
     private func examine(among hosts: [HostStatus], epoch: UInt64?, prepares: Bool) -> [String:
-        LineageRecord.StartBlocker]
+        VolumeLineageRecord.StartBlocker]
     {
-        var holds: [String: LineageRecord.StartBlocker] = [:]
+        var holds: [String: VolumeLineageRecord.StartBlocker] = [:]
         let all: [HostStatus] = isStandaloneHost ? [] : hosts + [HostInventory.localInventory(paths)]
         for volume in volumes {
             holds[volume] = examine(
@@ -203,12 +204,12 @@ package struct VolumeExaminer {
     private func examine(
         _ volume: String, among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool
     )
-        -> LineageRecord.StartBlocker?
+        -> VolumeLineageRecord.StartBlocker?
     {
         let managed = ManagedVolume(volume, in: paths)
         return records.withLock(volume) {
-            let stored: LineageRecord? = records.record(of: volume)
-            var record: LineageRecord
+            let stored: VolumeLineageRecord? = records.record(of: volume)
+            var record: VolumeLineageRecord
             do {
                 if stored?.isMade != true { try adoptImageVolume(managed, isInUse: isInUse) }
                 let origin: String? = origin(of: managed, stored)
@@ -219,12 +220,12 @@ package struct VolumeExaminer {
                 record = gate.examine(stored, nonce: .random(in: 0 ... .max))
                 if let origin, isDeliberateChange(record, of: managed, at: origin, gate, prepares: prepares) {
                     let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
-                    let accepted: LineageRecord = gate.accept(
+                    let accepted: VolumeLineageRecord = gate.accept(
                         stored, over: highest, nonce: .random(in: 0 ... .max))
                     record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
                 }
                 if let origin, var held = stored, isUnexpectedNewDirectory(at: origin, for: held, gate) {
-                    held.hold = LineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
+                    held.hold = VolumeLineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
@@ -236,8 +237,8 @@ package struct VolumeExaminer {
                 }
             } catch {
                 AgentLog.write("\(volume): \(CommandError(error))")
-                record = stored ?? LineageRecord()
-                record.hold = LineageRecord.StartBlocker(.unreadable)
+                record = stored ?? VolumeLineageRecord()
+                record.hold = VolumeLineageRecord.StartBlocker(.unreadable)
             }
             // Don't mark the volume as blocked while a program is using the directory. The check at the program's next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
@@ -251,7 +252,9 @@ package struct VolumeExaminer {
     }
 
     /// Returns whether a new directory has appeared for a bind mount that was missing and had no lineage record, as on a restored host.
-    private func isUnexpectedNewDirectory(at origin: String, for stored: LineageRecord, _ gate: VolumeGate)
+    private func isUnexpectedNewDirectory(
+        at origin: String, for stored: VolumeLineageRecord, _ gate: VolumeGate
+    )
         -> Bool
     {
         stored.lineage == nil && stored.hold != nil && gate.wasHere && gate.sighting?.marker == nil
@@ -261,7 +264,7 @@ package struct VolumeExaminer {
     /// Returns whether a bind mount is blocked only because the user deliberately changed its directory, by moving the path or
     /// with `git checkout`.
     private func isDeliberateChange(
-        _ record: LineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
+        _ record: VolumeLineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
         prepares: Bool
     ) -> Bool {
         guard let reason = record.hold?.reason, [.foreign, .missing].contains(reason) else { return false }
@@ -277,7 +280,7 @@ package struct VolumeExaminer {
         requests.flatMap(\.mounts).first { $0.volume == volume.name }
     }
 
-    private func gate(of volume: ManagedVolume, at origin: String?, _ stored: LineageRecord?) throws
+    private func gate(of volume: ManagedVolume, at origin: String?, _ stored: VolumeLineageRecord?) throws
         -> VolumeGate
     {
         var gate = VolumeGate(sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
@@ -296,7 +299,7 @@ package struct VolumeExaminer {
     }
 
     /// Returns the user's directory to which the volume is to be linked, or nil if the volume uses its own directory.
-    private func origin(of volume: ManagedVolume, _ stored: LineageRecord?) -> String? {
+    private func origin(of volume: ManagedVolume, _ stored: VolumeLineageRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
         guard let origin = mount(of: volume)?.origin, isStandaloneHost || origin.host == own,
             entry?.isLink != false,
@@ -318,7 +321,7 @@ package struct VolumeExaminer {
 
     /// Sets up the directory, link and marker of a volume that has passed the examination.
     private func setUpDirectory(
-        _ volume: ManagedVolume, _ record: inout LineageRecord, origin: String?, isThere: Bool
+        _ volume: ManagedVolume, _ record: inout VolumeLineageRecord, origin: String?, isThere: Bool
     ) throws {
         if let origin {
             try OriginDirectory.link(volume, to: origin, paths)

@@ -43,7 +43,7 @@ package enum ImageVolumes {
 
     /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new volumes, as in
     /// Docker. Retains volumes that the config file protects or that another workload uses.
-    static func release(_ request: VolumeExamination, _ paths: MeshPaths) throws {
+    static func release(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
         let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values
             .flatMap(\.volumes)

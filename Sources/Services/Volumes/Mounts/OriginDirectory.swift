@@ -86,7 +86,8 @@ package enum OriginDirectory {
             }
             try link(volume, to: path, paths)
             FileListing.remove(for: volume.qualifiedName, paths)
-            var record: LineageRecord = records.record(of: volume.qualifiedName) ?? LineageRecord()
+            var record: VolumeLineageRecord =
+                records.record(of: volume.qualifiedName) ?? VolumeLineageRecord()
             record.location = path
             // Rewrite the marker, because a move to another file system may have dropped it.
             record.marked = nil

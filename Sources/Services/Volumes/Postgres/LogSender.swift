@@ -94,7 +94,7 @@ package struct LogSender {
             if hasLineages, !isIdle, !batch.pages.isEmpty {
                 points = OutgoingLineages(of: part.dataVolumes, paths)
             }
-            let lineages: [String: Lineage] = try points?.offer(to: host, marks: false) ?? [:]
+            let lineages: [String: VolumeLineage] = try points?.offer(to: host, marks: false) ?? [:]
             try link.send(bytes)
             if hasLineages { try link.send(CBOR.array([lineages.item]).encoded()) }
             rest =

@@ -102,11 +102,11 @@ package struct StoredPostgresLog {
     /// Appends a batch of log pages. Ignores a batch that doesn't start at the current position.
     ///
     /// - Parameter lineages: the home host's lineages. Empty if the batch has nothing new, or comes from an earlier release.
-    func append(_ batch: LogBatch, lineages: [String: Lineage] = [:]) throws {
+    func append(_ batch: LogBatch, lineages: [String: VolumeLineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
             // Reject the log of a home host whose data was rolled back, because it doesn't continue this copy.
-            let continued: [String: Lineage] = record.lineages.filter {
+            let continued: [String: VolumeLineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
             guard CopyRules.mayDelete(continued, beside: lineages) else { return }
@@ -229,7 +229,7 @@ package struct StoredPostgresLog {
         throws
     {
         var batch: LogBatch?
-        var lineages: [String: Lineage] = [:]
+        var lineages: [String: VolumeLineage] = [:]
         while true {
             do {
                 let volumes = VolumeRecords(paths: paths).copies(of: [volume]).first?.volumes
@@ -246,7 +246,7 @@ package struct StoredPostgresLog {
             guard let bytes = try? link.receive(atMost: LogBatch.bytesMaximum) else { return }
             batch = try LogBatch(canonical: bytes)
             guard hasLineages else { continue }
-            lineages = try [String: Lineage](
+            lineages = try [String: VolumeLineage](
                 CBORFields(array: CBOR(canonical: try link.receive(atMost: 1 << 20))), 0)
         }
     }

@@ -139,11 +139,11 @@ extension DomainWorld {
     {
         if scenario.hasEarlierHost, host === hosts.last, !ledger.damagedAt.isEmpty { return true }
         guard ledger.damagedAt[host.name] != nil else { return false }
-        let own: VolumePoint? = host.lineageRecord(of: volume)?.lineage?.point
+        let own: VolumeVersion? = host.lineageRecord(of: volume)?.lineage?.point
         return other.copyRecords(of: [volume]).contains { copy in
             guard let point = copy.lineages[volume]?.point else { return copy.lineages.isEmpty }
             // Each renewal of a copy of 0.2.0 takes a new point, so even a stopped home overtakes a holder that is off.
-            return scenario.hasEarlierHost && own.map(point.isLower) == true
+            return scenario.hasEarlierHost && own.map(point.isOlder) == true
         }
     }
 
@@ -212,7 +212,7 @@ extension DomainWorld {
         if path.hasSuffix("/next") { count(.copy) }
         let prefix: String = DomainWorld.paths.lineageDirectory + "/"
         guard path.hasPrefix(prefix),
-            let record = try? LineageRecord(try CBOR(canonical: file.current.content))
+            let record = try? VolumeLineageRecord(try CBOR(canonical: file.current.content))
         else { return }
         let (volume, host): (String, DomainMachine) = (String(path.dropFirst(prefix.count)), process.host)
         upgrade(host)
@@ -274,7 +274,7 @@ extension DomainWorld {
     }
 }
 
-extension LineageRecord {
+extension VolumeLineageRecord {
     fileprivate var wording: String {
         (lineage.map { "id \($0.id % 1_000) point \($0.point.epoch).\($0.point.number)" } ?? "no point")
             + (chosenOver.map { ", chosen over \($0)" } ?? "")

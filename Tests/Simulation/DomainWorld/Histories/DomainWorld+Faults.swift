@@ -136,7 +136,7 @@ extension DomainWorld {
     /// Empties a directory between a crash and the restart, while the end of another program may still await its examination.
     ///
     /// If that examination came first, mesh would have to assume that the program has emptied the directory itself.
-    func cleanUp(before request: VolumeExamination, on host: DomainMachine) {
+    func cleanUp(before request: VolumeCheckRequest, on host: DomainMachine) {
         guard let (volume, until) = host.cleanup, time < until, request.volumes.contains(volume),
             !host.isInUse([volume]),
             !host.examinations.running.contains(where: \.isAlive),

@@ -11,7 +11,7 @@ import Workloads
 extension DomainMachine {
     /// Asks the runner without its socket, so that no time passes. Use this only for requests that change nothing.
     private func ask(_ request: RunnerRequest) -> RunnerAnswer? {
-        runner.map { runner in world.onHost(self) { runner.answer(request) } }
+        runner.map { runner in world.onHost(self) { runner.response(to: request) } }
     }
 
     /// Empty while the host has no runner.
@@ -30,7 +30,7 @@ extension DomainMachine {
     }
 
     func order(ofHost name: String) -> PlacementOrder? {
-        let key: String = PlacementOrder.key(ofHost: name)
+        let key: String = PlacementOrder.storeKey(ofHost: name)
         // All hosts' names have the same length, so only this key lies between the two.
         let before: String = String(key.dropLast()) + String(UnicodeScalar((key.utf8.last ?? 1) - 1))
         guard case .tell(key, let bytes)? = ask(.orderAfter(before)) else { return nil }
@@ -66,12 +66,12 @@ extension DomainMachine {
         details.volumeRecords = files.filter { !$0.key.contains(".") }.sorted { $0.key < $1.key }.compactMap {
             world.volumeRecord(in: $0.value.current.content)
         }
-        return details.copies(of: names)
+        return details.volumeCopies(containing: names)
     }
 
-    func lineageRecord(of volume: String) -> LineageRecord? {
+    func lineageRecord(of volume: String) -> VolumeLineageRecord? {
         let file: Inode? = disks.system.root["state"]?["lineage"]?["shop"]?[String(volume.dropFirst(5))]
-        return file.flatMap { try? LineageRecord(try CBOR(canonical: $0.current.content)) }
+        return file.flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0.current.content)) }
     }
 }
 

@@ -52,7 +52,9 @@ extension DomainWorld {
             "\(launcher.id) (mesh-launch) S" + String(repeating: " 0", count: 18) + " \(milliseconds / 10) 0"
         putProcessFiles([("\(launcher.id)/stat", stat)], on: host)
         launcher.atEnd.append { [unowned self, unowned launcher] in removeFiles(of: launcher) }
-        isRecorded = onHost(host, as: .runner) { LaunchRecord(of: launcher.id)?.write(to: record) == true }
+        isRecorded = onHost(host, as: .runner) {
+            LauncherProcessRecord(of: launcher.id)?.write(to: record) == true
+        }
         return launcher
     }
 

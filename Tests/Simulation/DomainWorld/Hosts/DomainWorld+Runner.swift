@@ -15,7 +15,7 @@ import Workloads
 private struct SimulatedPlatform: RunnerPlatform {
     unowned let runner: SimulatedProcess
 
-    func start(_ child: RunnerChild, execute _: () -> Never) -> pid_t? {
+    func startChildProcess(_ child: RunnerChildProcess, execute _: () -> Never) -> pid_t? {
         guard !runner.isKilled else { return nil }
         let process: SimulatedProcess = runner.outside { runner.world.start(child, of: runner) }
         runner.children[process.id] = process
@@ -60,7 +60,7 @@ extension DomainWorld {
         host.steadySince = time + 2
     }
 
-    fileprivate func start(_ child: RunnerChild, of runner: SimulatedProcess) -> SimulatedProcess {
+    fileprivate func start(_ child: RunnerChildProcess, of runner: SimulatedProcess) -> SimulatedProcess {
         let host: DomainMachine = runner.host
         switch child {
         case .launch(let spec, let variables, let record):
@@ -77,16 +77,16 @@ extension DomainWorld {
         -> SimulatedProcess
     {
         if words == ["host-agent"] { return startAgent(on: host) }
-        guard words.first == VolumeExamination.subcommand,
-            let occasion = VolumeExamination.Occasion(rawValue: words[1]),
-            let bytes = variables[VolumeExamination.variableName].flatMap({ [UInt8](hex: $0) }),
-            let request = try? VolumeExamination(canonical: bytes)
+        guard words.first == VolumeCheckRequest.subcommand,
+            let occasion = VolumeCheckRequest.Trigger(rawValue: words[1]),
+            let bytes = variables[VolumeCheckRequest.variableName].flatMap({ [UInt8](hex: $0) }),
+            let request = try? VolumeCheckRequest(canonical: bytes)
         else { preconditionFailure("the runner starts mesh \(words), which is no known command") }
         return startExamination(request, on: occasion, host)
     }
 
     private func startExamination(
-        _ request: VolumeExamination, on occasion: VolumeExamination.Occasion, _ host: DomainMachine
+        _ request: VolumeCheckRequest, on occasion: VolumeCheckRequest.Trigger, _ host: DomainMachine
     ) -> SimulatedProcess {
         let name: WorkloadName = request.workload
         let isGate: Bool = occasion == .start || occasion == .firstStart

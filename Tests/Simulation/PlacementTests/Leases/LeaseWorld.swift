@@ -17,7 +17,7 @@ struct LeaseWorld {
         var speed = 1_000
         var offset = 0
         /// Nil while its runner is dead.
-        var lease: Lease?
+        var lease: FailoverLease?
         var disk = LeaseRecord(LeaseWorld.origin)
         var order = Order(time: 0, term: LeaseTerm(epoch: 0, holder: "h0"))
         /// When its runner starts next, and until when it is paused or its disk is full, by the world's time.
@@ -29,7 +29,7 @@ struct LeaseWorld {
         var heard: [String: (time: Int, status: LeaseStatus)] = [:]
         var off: Set<String> = []
         /// Since when its agent has seen the same verdict.
-        var verdict = (value: LeaseView.Verdict.sound, since: 0)
+        var verdict = (value: LeaseAssessment.LeaseHealth.sound, since: 0)
     }
 
     static let origin = TakeoverLeaseIdentity(host: "h0", time: 1)
@@ -109,7 +109,7 @@ struct LeaseWorld {
             // The kernel's timer.
             if let deadline = hosts[index].program, deadline <= clock(index) { hosts[index].program = nil }
             if hosts[index].lease == nil, hosts[index].startsAt <= time {
-                hosts[index].lease = Lease(
+                hosts[index].lease = FailoverLease(
                     hosts[index].disk, host: hosts[index].name, run: numbers.next(), at: clock(index))
             }
         }
@@ -154,7 +154,7 @@ struct LeaseWorld {
         let name = hosts[index].name
         let term = hosts[index].order.term
         statuses[name] = hosts[index].lease?.status
-        let view = LeaseView(LeaseWorld.origin, term: term, living: statuses, off: hosts[index].off)
+        let view = LeaseAssessment(LeaseWorld.origin, term: term, living: statuses, off: hosts[index].off)
         if view.verdict != hosts[index].verdict.value { hosts[index].verdict = (view.verdict, time) }
         let duration = time - hosts[index].verdict.since
         let epoch = max(view.epoch, term.epoch) + 1
@@ -173,7 +173,7 @@ struct LeaseWorld {
         guard var lease = hosts[index].lease else { return }
         let now = clock(index)
         let term = hosts[index].order.term
-        var facts = Lease.HostConditions(term: term)
+        var facts = FailoverLease.HostConditions(term: term)
         for (name, heard) in hosts[index].heard where time - heard.time < 3_250 {
             facts.living.insert(name)
             if heard.status.record.voters.term == term { facts.ready.insert(name) }
@@ -182,7 +182,7 @@ struct LeaseWorld {
         facts.off = hosts[index].off
         facts.witnesses = witnesses
         facts.mayChangeVoters = hosts[index].fullUntil <= time
-        let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
+        let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.runTimers(facts, at: now)
         guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
         hosts[index].lease = lease
         hosts[index].disk = lease.record
@@ -204,7 +204,7 @@ struct LeaseWorld {
         if let other = (writers + [term.holder]).first(where: { $0 != host }) {
             violation = violation ?? "at \(time) ms \(host) begins beside \(other)"
         }
-        if let last = terms.last, !last.admits(term) {
+        if let last = terms.last, !last.isSameOrSucceeded(by: term) {
             violation = violation ?? "at \(time) ms \(term) follows \(last)"
         }
         if terms.last != term { terms.append(term) }

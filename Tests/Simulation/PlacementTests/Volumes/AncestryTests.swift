@@ -2,17 +2,17 @@ import Placement
 import Primitives
 import Testing
 
-extension Lineage {
+extension VolumeLineage {
     /// A volume that has sent nothing yet.
-    static func begun(id: UInt64 = 7, epoch: UInt64 = 1) -> Lineage {
-        Lineage(id: id, point: VolumePoint(epoch: epoch, number: 0, nonce: 0))
+    static func begun(id: UInt64 = 7, epoch: UInt64 = 1) -> VolumeLineage {
+        VolumeLineage(id: id, point: VolumeVersion(epoch: epoch, number: 0, nonce: 0))
     }
 
     /// The lineage after one more snapshot, as the host gets it.
-    func offered(to host: String, nonce: UInt64 = 1) -> Lineage {
-        var next: Lineage = self
-        next.advance(nonce: nonce)
-        next.recordOffer(next.point, to: host)
+    func offered(to host: String, nonce: UInt64 = 1) -> VolumeLineage {
+        var next: VolumeLineage = self
+        next.advanceVersion(nonce: nonce)
+        next.recordOfferedVersion(next.point, to: host)
         return next
     }
 }
@@ -21,46 +21,46 @@ extension Lineage {
 struct AncestryTests {
     @Test("a lineage descends from itself and from its offers, and never from a later point or another id")
     func descent() {
-        let first: Lineage = Lineage.begun().offered(to: "b")
-        let second: Lineage = first.offered(to: "b")
+        let first: VolumeLineage = VolumeLineage.begun().offered(to: "b")
+        let second: VolumeLineage = first.offered(to: "b")
         #expect(first.descends(from: first) && second.descends(from: first))
         #expect(!first.descends(from: second))
-        #expect(!second.descends(from: Lineage(id: 8, point: first.point)))
+        #expect(!second.descends(from: VolumeLineage(id: 8, point: first.point)))
     }
 
     @Test("a disk that was set back and has caught up doesn't descend from the copy of its former life")
     func setBack() {
-        let image: Lineage = Lineage.begun().offered(to: "b")
-        let copy: Lineage = image.offered(to: "b", nonce: 2)
-        let again: Lineage = image.offered(to: "b", nonce: 3)
+        let image: VolumeLineage = VolumeLineage.begun().offered(to: "b")
+        let copy: VolumeLineage = image.offered(to: "b", nonce: 2)
+        let again: VolumeLineage = image.offered(to: "b", nonce: 3)
         #expect(again.point.number == copy.point.number)
         #expect(!again.descends(from: copy) && !again.offered(to: "b").descends(from: copy))
     }
 
     @Test("a snapshot doesn't descend from the log that has overtaken it, though its history has that point")
     func overtaken() {
-        let snapshot: Lineage = Lineage.begun().offered(to: "b")
-        let log: Lineage = snapshot.offered(to: "b")
-        var sent: Lineage = log
-        sent.recordOffer(snapshot.point, to: "c")
+        let snapshot: VolumeLineage = VolumeLineage.begun().offered(to: "b")
+        let log: VolumeLineage = snapshot.offered(to: "b")
+        var sent: VolumeLineage = log
+        sent.recordOfferedVersion(snapshot.point, to: "c")
         sent.point = snapshot.point
         #expect(log.descends(from: sent) && !sent.descends(from: log))
     }
 
     @Test("an epoch counts before a number, and never falls")
     func order() {
-        var lineage: Lineage = Lineage.begun(epoch: 3)
-        lineage.advance(toEpoch: 2, nonce: 5)
-        #expect(lineage.point == VolumePoint(epoch: 3, number: 1, nonce: 5))
-        #expect(VolumePoint(epoch: 2, number: 99, nonce: 0).isLower(than: lineage.point))
-        #expect(!VolumePoint(epoch: 3, number: 1, nonce: 4).isLower(than: lineage.point))
+        var lineage: VolumeLineage = VolumeLineage.begun(epoch: 3)
+        lineage.advanceVersion(toEpoch: 2, nonce: 5)
+        #expect(lineage.point == VolumeVersion(epoch: 3, number: 1, nonce: 5))
+        #expect(VolumeVersion(epoch: 2, number: 99, nonce: 0).isOlder(than: lineage.point))
+        #expect(!VolumeVersion(epoch: 3, number: 1, nonce: 4).isOlder(than: lineage.point))
     }
 
     @Test("an offer without an answer stays for as many offers as the limit, and a confirmed one stays")
     func offers() {
-        let first: Lineage = Lineage.begun().offered(to: "b")
+        let first: VolumeLineage = VolumeLineage.begun().offered(to: "b")
         var (silent, confirmed) = (first, first)
-        confirmed.recordConfirmation(first.point, by: "b")
+        confirmed.recordConfirmedVersion(first.point, by: "b")
         for _ in 1..<Limits.lineageOffersMaximum {
             (silent, confirmed) = (silent.offered(to: "b"), confirmed.offered(to: "b"))
         }
@@ -72,18 +72,18 @@ struct AncestryTests {
     @Test(
         "a late confirmation doesn't replace a newer one, and that of a host without an offer is passed over")
     func confirmations() {
-        let first: Lineage = Lineage.begun().offered(to: "b")
-        var second: Lineage = first.offered(to: "b")
-        second.recordConfirmation(second.point, by: "b")
-        second.recordConfirmation(first.point, by: "b")
-        second.recordConfirmation(first.point, by: "c")
+        let first: VolumeLineage = VolumeLineage.begun().offered(to: "b")
+        var second: VolumeLineage = first.offered(to: "b")
+        second.recordConfirmedVersion(second.point, by: "b")
+        second.recordConfirmedVersion(first.point, by: "b")
+        second.recordConfirmedVersion(first.point, by: "c")
         #expect(second.history.mapValues(\.confirmed) == ["b": second.point])
     }
 
     @Test("the history has as many holders as the limit, and then drops the one that was served longest ago")
     func holders() {
-        let first: Lineage = Lineage.begun().offered(to: "z")
-        var lineage: Lineage = first
+        let first: VolumeLineage = VolumeLineage.begun().offered(to: "z")
+        var lineage: VolumeLineage = first
         for number in 1..<Limits.lineageHoldersMaximum { lineage = lineage.offered(to: "h\(number)") }
         #expect(lineage.history.count == Limits.lineageHoldersMaximum && lineage.descends(from: first))
         lineage = lineage.offered(to: "a")
@@ -92,26 +92,26 @@ struct AncestryTests {
 
     @Test("an epoch or a number is read up to its limit", arguments: [true, false])
     func bounds(isEpoch: Bool) throws {
-        func marker(_ value: UInt64) -> VolumeMarker {
-            VolumeMarker(
+        func marker(_ value: UInt64) -> VolumeIdentityMarker {
+            VolumeIdentityMarker(
                 id: 7,
-                point: VolumePoint(epoch: isEpoch ? value : 0, number: isEpoch ? 0 : value, nonce: .max))
+                point: VolumeVersion(epoch: isEpoch ? value : 0, number: isEpoch ? 0 : value, nonce: .max))
         }
         let limit: UInt64 = 1 << 62
-        let last: VolumeMarker = marker(limit - 1)
-        #expect(try VolumeMarker(canonical: last.encoded()) == last)
-        #expect(throws: CBORError.self) { try VolumeMarker(canonical: marker(limit).encoded()) }
+        let last: VolumeIdentityMarker = marker(limit - 1)
+        #expect(try VolumeIdentityMarker(canonical: last.encoded()) == last)
+        #expect(throws: CBORError.self) { try VolumeIdentityMarker(canonical: marker(limit).encoded()) }
     }
 
     @Test("a record is read as it was written")
     func encoding() throws {
-        var lineage: Lineage = Lineage.begun().offered(to: "b").offered(to: "c")
-        lineage.recordConfirmation(lineage.point, by: "c")
-        var record = LineageRecord()
-        #expect(try LineageRecord(record.item) == record)
+        var lineage: VolumeLineage = VolumeLineage.begun().offered(to: "b").offered(to: "c")
+        lineage.recordConfirmedVersion(lineage.point, by: "c")
+        var record = VolumeLineageRecord()
+        #expect(try VolumeLineageRecord(record.item) == record)
         (record.lineage, record.marked, record.chosenOver) = (lineage, lineage.point, 3)
         (record.isMade, record.hadEntries, record.isSpool, record.location) = (true, true, true, "/srv/data")
-        record.hold = LineageRecord.StartBlocker(.behind, host: "b")
-        #expect(try LineageRecord(record.item) == record)
+        record.hold = VolumeLineageRecord.StartBlocker(.behind, host: "b")
+        #expect(try VolumeLineageRecord(record.item) == record)
     }
 }

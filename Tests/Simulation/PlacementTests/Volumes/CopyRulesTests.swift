@@ -5,7 +5,7 @@ import Testing
 
 extension VolumeRecord {
     /// A copy of `shop/data` that has files.
-    static func copy(_ lineage: Lineage?, epoch: UInt64 = 1) -> VolumeRecord {
+    static func copy(_ lineage: VolumeLineage?, epoch: UInt64 = 1) -> VolumeRecord {
         var record = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
         (record.source, record.bytes) = ("a", 1)
         record.lineages["shop/data"] = lineage
@@ -15,12 +15,12 @@ extension VolumeRecord {
 
 @Suite("The rules for overwriting and deleting data")
 struct CopyRulesTests {
-    private let held: Lineage = Lineage.begun().offered(to: "b")
+    private let held: VolumeLineage = VolumeLineage.begun().offered(to: "b")
 
     @Test("only a descendant overwrites a copy")
     func descendants() {
         #expect(CopyRules.verdict(on: .copy(held.offered(to: "b")), over: .copy(held)) == .replace)
-        let sibling: Lineage = Lineage.begun().offered(to: "b", nonce: 2).offered(to: "b")
+        let sibling: VolumeLineage = VolumeLineage.begun().offered(to: "b", nonce: 2).offered(to: "b")
         #expect(CopyRules.verdict(on: .copy(sibling), over: .copy(held)) == .setAside)
         #expect(CopyRules.verdict(on: .copy(.begun(id: 8), epoch: 2), over: .copy(held)) == .setAside)
     }
@@ -51,21 +51,21 @@ struct CopyRulesTests {
 
     @Test("a copy keeps the point of a log that has overtaken its snapshot")
     func log() {
-        let later: Lineage = held.offered(to: "b")
+        let later: VolumeLineage = held.offered(to: "b")
         #expect(CopyRules.verdict(on: .copy(held), over: .copy(later)) == .replace)
         #expect(CopyRules.lineages(after: ["v": held], over: ["v": later]) == ["v": later])
         #expect(CopyRules.lineages(after: ["v": later], over: ["v": held]) == ["v": later])
-        let far: Lineage = (0...Limits.lineageOffersMaximum).reduce(later) { lineage, _ in
+        let far: VolumeLineage = (0...Limits.lineageOffersMaximum).reduce(later) { lineage, _ in
             lineage.offered(to: "b")
         }
         #expect(CopyRules.lineages(after: ["v": later], over: ["v": far]) == ["v": far])
-        let other: Lineage = .begun(id: 8)
+        let other: VolumeLineage = .begun(id: 8)
         #expect(CopyRules.lineages(after: ["v": other], over: ["v": later, "w": later]) == ["v": other])
     }
 
     @Test("data is deleted only where each of its volumes has a descendant")
     func deletion() {
-        let later: Lineage = held.offered(to: "b")
+        let later: VolumeLineage = held.offered(to: "b")
         #expect(CopyRules.mayDelete(["v": held], beside: ["v": held]))
         #expect(CopyRules.mayDelete(["v": held], beside: ["v": later]))
         #expect(!CopyRules.mayDelete(["v": later], beside: ["v": held]))
@@ -74,10 +74,10 @@ struct CopyRulesTests {
 
     @Test("the copy of a volume that has left its group goes only beside a descendant")
     func formerVolume() {
-        let later: Lineage = held.offered(to: "b")
+        let later: VolumeLineage = held.offered(to: "b")
         var wider: VolumeRecord = .copy(later)
         wider.volumes.append("shop/more")
-        func mayDelete(beside copies: [VolumeRecord], atHome: Lineage?) -> Bool {
+        func mayDelete(beside copies: [VolumeRecord], atHome: VolumeLineage?) -> Bool {
             CopyRules.mayDelete(
                 .copy(held), after: ["shop/other": .begun(id: 9)], among: [.copy(held)] + copies
             ) {

@@ -10,8 +10,8 @@ struct HomeChoiceTests {
     /// The host has the volume with a record of epoch 0, and a lineage of this epoch.
     private func host(_ name: String, epoch: UInt64) -> HostStatus {
         var status = HostStatus(host: name, begun: 1)
-        var record = LineageRecord()
-        record.lineage = Lineage(id: 7, point: VolumePoint(epoch: epoch, number: 1, nonce: 1))
+        var record = VolumeLineageRecord()
+        record.lineage = VolumeLineage(id: 7, point: VolumeVersion(epoch: epoch, number: 1, nonce: 1))
         status.volumes = ["shop/data"]
         status.details.lineages = ["shop/data": record]
         status.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]

@@ -6,17 +6,19 @@ import Workloads
 
 @Suite("The gate before a volume's directory")
 struct VolumeGateTests {
-    private let lineage: Lineage = Lineage.begun().offered(to: "b").offered(to: "b")
+    private let lineage: VolumeLineage = VolumeLineage.begun().offered(to: "b").offered(to: "b")
 
     /// The record of a volume that has been in use.
-    private var stored: LineageRecord {
-        var record = LineageRecord()
+    private var stored: VolumeLineageRecord {
+        var record = VolumeLineageRecord()
         (record.lineage, record.marked) = (lineage, lineage.point)
         (record.isMade, record.hadEntries) = (true, true)
         return record
     }
 
-    private func gate(_ marker: VolumeMarker?, isEmpty: Bool = false, beside others: [HostStatus] = [])
+    private func gate(
+        _ marker: VolumeIdentityMarker?, isEmpty: Bool = false, beside others: [HostStatus] = []
+    )
         -> VolumeGate
     {
         var gate = VolumeGate(sighting: VolumeGate.DirectoryState(marker: marker, isEmpty: isEmpty))
@@ -24,21 +26,22 @@ struct VolumeGateTests {
         return gate
     }
 
-    private func holder(_ lineage: Lineage?) -> HostStatus {
+    private func holder(_ lineage: VolumeLineage?) -> HostStatus {
         var status = HostStatus(host: "b", begun: 1)
         status.details.volumeRecords = [.copy(lineage, epoch: lineage?.point.epoch ?? 1)]
         return status
     }
 
-    private func home(_ lineage: Lineage) -> HostStatus {
+    private func home(_ lineage: VolumeLineage) -> HostStatus {
         var status = HostStatus(host: "c", begun: 1)
-        var record: LineageRecord = stored
+        var record: VolumeLineageRecord = stored
         record.lineage = lineage
         (status.volumes, status.details.lineages) = (["shop/data"], ["shop/data": record])
         return status
     }
 
-    private func hold(_ gate: VolumeGate, _ record: LineageRecord?) -> LineageRecord.StartBlocker? {
+    private func hold(_ gate: VolumeGate, _ record: VolumeLineageRecord?) -> VolumeLineageRecord.StartBlocker?
+    {
         gate.examine(record, nonce: 99).hold
     }
 
@@ -51,24 +54,25 @@ struct VolumeGateTests {
     func missing() {
         var missing: VolumeGate = gate(nil, beside: [holder(lineage)])
         missing.sighting = nil
-        let held: LineageRecord = missing.examine(stored, nonce: 99)
-        #expect(held.hold == LineageRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
+        let held: VolumeLineageRecord = missing.examine(stored, nonce: 99)
+        #expect(
+            held.hold == VolumeLineageRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
         #expect(gate(lineage.marker).examine(held, nonce: 99) == stored)
     }
 
     @Test("a directory without a marker, or with another id, waits")
     func foreign() {
         #expect(hold(gate(nil), stored)?.reason == .foreign)
-        #expect(hold(gate(VolumeMarker(id: 8, point: lineage.point)), stored)?.reason == .foreign)
+        #expect(hold(gate(VolumeIdentityMarker(id: 8, point: lineage.point)), stored)?.reason == .foreign)
     }
 
     @Test("a marker one point behind the record waits, and one ahead of it moves the record on")
     func markers() {
-        var marker: VolumeMarker = lineage.marker
+        var marker: VolumeIdentityMarker = lineage.marker
         marker.point.number -= 1
         #expect(hold(gate(marker), stored)?.reason == .older)
         marker.point.number += 2
-        let record: LineageRecord = gate(marker).examine(stored, nonce: 99)
+        let record: VolumeLineageRecord = gate(marker).examine(stored, nonce: 99)
         #expect(record.hold == nil && record.lineage?.point == marker.point)
         marker = lineage.marker
         marker.point.nonce += 1
@@ -91,22 +95,23 @@ struct VolumeGateTests {
     @Test("no new volume starts beside a former home whose disk was mounted after its last examination")
     func lateMount() {
         var former: HostStatus = home(lineage)
-        former.details.lineages?["shop/data"]?.hold = LineageRecord.StartBlocker(.missing)
+        former.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(.missing)
         var fresh = VolumeGate(sighting: nil)
         fresh.others = gate(nil, beside: [former]).others
         #expect(hold(fresh, nil) == nil)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
         fresh.others = gate(nil, beside: [former]).others
-        #expect(hold(fresh, nil) == LineageRecord.StartBlocker(.missing, host: "c"))
+        #expect(hold(fresh, nil) == VolumeLineageRecord.StartBlocker(.missing, host: "c"))
     }
 
     @Test(
         "a restore uses the copy for which the home waits, although the home has sent a later one",
-        arguments: [LineageRecord.StartBlocker.Reason.behind, .foreign, .emptied])
-    func restoredCopy(_ reason: LineageRecord.StartBlocker.Reason) {
-        let own: Lineage = reason == .foreign ? Lineage(id: 8, point: lineage.point) : Lineage.begun()
+        arguments: [VolumeLineageRecord.StartBlocker.Reason.behind, .foreign, .emptied])
+    func restoredCopy(_ reason: VolumeLineageRecord.StartBlocker.Reason) {
+        let own: VolumeLineage =
+            reason == .foreign ? VolumeLineage(id: 8, point: lineage.point) : VolumeLineage.begun()
         var (waiting, later) = (home(own), HostStatus(host: "d", begun: 1))
-        waiting.details.lineages?["shop/data"]?.hold = LineageRecord.StartBlocker(reason, host: "b")
+        waiting.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(reason, host: "b")
         later.details.volumeRecords = [.copy(own, epoch: own.point.epoch)]
         later.details.volumeRecords[0].time += 60_000
         let hosts = [waiting, holder(lineage), later].map { ViewedHost(hostStatus: $0, isAlive: true) }
@@ -117,7 +122,7 @@ struct VolumeGateTests {
     @Test(
         "after a restore, a copy on a host of 0.2.0 counts if it is the later one", arguments: [true, false])
     func plainCopy(isLater: Bool) {
-        var (restored, plain) = (holder(Lineage.begun(epoch: 2)), HostStatus(host: "d", begun: 1))
+        var (restored, plain) = (holder(VolumeLineage.begun(epoch: 2)), HostStatus(host: "d", begun: 1))
         (restored.details.volumeRecords[0].epoch, restored.details.volumeRecords[0].time) = (1, 60_000)
         plain.details.volumeRecords = [.copy(nil)]
         plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
@@ -128,16 +133,17 @@ struct VolumeGateTests {
 
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
-        let record: LineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)
+        let record: VolumeLineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)
         #expect(record.hold == nil && record.markerToWrite?.id == 99)
         #expect(
             hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
-                == LineageRecord.StartBlocker(.missing, host: "b"))
+                == VolumeLineageRecord.StartBlocker(.missing, host: "b"))
     }
 
     @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
     func lostRecord() {
-        let record: LineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examine(nil, nonce: 99)
+        let record: VolumeLineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examine(
+            nil, nonce: 99)
         #expect(record.hold == nil && record.lineage?.marker == lineage.marker)
     }
 
@@ -146,21 +152,22 @@ struct VolumeGateTests {
         var empty: VolumeGate = gate(lineage.marker, isEmpty: true)
         #expect(hold(empty, stored)?.reason == .emptied)
         empty.isInUse = true
-        let spool: LineageRecord = gate(lineage.marker).examine(empty.examine(stored, nonce: 99), nonce: 99)
+        let spool: VolumeLineageRecord = gate(lineage.marker).examine(
+            empty.examine(stored, nonce: 99), nonce: 99)
         empty.isInUse = false
         #expect(spool.isSpool && spool.hadEntries && hold(empty, spool) == nil)
     }
 
     @Test("an unknown point of another host holds the volume from the same number on, and not below it")
     func behind() {
-        var other = Lineage(
-            id: lineage.id, point: VolumePoint(epoch: 1, number: lineage.point.number, nonce: 5))
+        var other = VolumeLineage(
+            id: lineage.id, point: VolumeVersion(epoch: 1, number: lineage.point.number, nonce: 5))
         #expect(
             hold(gate(lineage.marker, beside: [holder(other)]), stored)
-                == LineageRecord.StartBlocker(.behind, host: "b"))
+                == VolumeLineageRecord.StartBlocker(.behind, host: "b"))
         #expect(
             hold(gate(lineage.marker, beside: [home(other)]), stored)
-                == LineageRecord.StartBlocker(.behind, host: "c"))
+                == VolumeLineageRecord.StartBlocker(.behind, host: "c"))
         other.point.number -= 1
         #expect(hold(gate(lineage.marker, beside: [holder(other)]), stored) == nil)
     }
@@ -173,12 +180,12 @@ struct VolumeGateTests {
 
     @Test("a copy that a person has restored elsewhere holds the volume only if its point is later")
     func restoredElsewhere() {
-        func restored(_ point: VolumePoint) -> HostStatus {
-            var status: HostStatus = home(Lineage(id: 8, point: point))
+        func restored(_ point: VolumeVersion) -> HostStatus {
+            var status: HostStatus = home(VolumeLineage(id: 8, point: point))
             status.details.lineages?["shop/data"]?.chosenOver = 1
             return status
         }
-        let later: VolumePoint = lineage.offered(to: "c").point
+        let later: VolumeVersion = lineage.offered(to: "c").point
         #expect(hold(gate(lineage.marker, beside: [restored(lineage.point)]), stored) == nil)
         #expect(hold(gate(lineage.marker, beside: [restored(later)]), stored)?.reason == .behind)
     }
@@ -196,8 +203,8 @@ struct VolumeGateTests {
     func accepted() {
         var empty: VolumeGate = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
         empty.epoch = 1
-        let accepted: LineageRecord = empty.accept(stored, over: 4, nonce: 50)
-        let record: LineageRecord = empty.examine(accepted, nonce: 99)
+        let accepted: VolumeLineageRecord = empty.accept(stored, over: 4, nonce: 50)
+        let record: VolumeLineageRecord = empty.examine(accepted, nonce: 99)
         #expect(record.hold == nil && record.chosenOver == nil)
         #expect(record.markerToWrite?.id == 50 && record.markerToWrite?.point.epoch == 5)
         #expect(hold(gate(nil, beside: [holder(.begun(epoch: 5))]), accepted)?.reason == .foreign)
@@ -207,7 +214,7 @@ struct VolumeGateTests {
     func adopted() {
         var adopted: VolumeGate = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
         adopted.epoch = 2
-        let record = adopted.examine(LineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
+        let record = adopted.examine(VolumeLineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
         #expect(record.hold == nil && record.lineage?.point.epoch == 2)
         #expect(record.lineage?.descends(from: lineage) == true)
     }

@@ -44,7 +44,7 @@ final class CrowdHost {
         replica.send("SUBSCRIBE", "beat", "__keyevent@0__:set", from: listener)
     }
 
-    func take(_ spec: PlacedSpec) {
+    func take(_ spec: SchedulingSpec) {
         placer.update(spec)
         isOutdated = true
     }
@@ -66,7 +66,7 @@ final class CrowdHost {
             isOutdated = false
             var facts = HostPlacer.LocalHostState()
             (facts.capacity.memory, facts.capacity.processors) = (64 << 30, 64_000)
-            for order in placer.decide(launches, facts, at: now) { carryOut(order) }
+            for order in placer.decidePlacement(launches, facts, at: now) { carryOut(order) }
         }
         guard shown != placer.hostStatus, showsAt <= now || !isGuarded else { return }
         (shown, showsAt) = (placer.hostStatus, now + placer.minimumStatusInterval)

@@ -34,7 +34,7 @@ package struct CrowdWorld {
         }
         run(seconds: 5, perMille: 1_000)
         for number in 0..<workloads {
-            let spec = PlacedSpec(
+            let spec = SchedulingSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(number)"), version: 1)
             slots.append(Slot(spec.workload))
             for host in hosts { host.take(spec) }

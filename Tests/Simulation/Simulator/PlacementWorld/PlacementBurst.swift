@@ -18,7 +18,7 @@ package struct PlacementBurst {
         world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         for index in 0..<count {
-            var spec = PlacedSpec(
+            var spec = SchedulingSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(index)"), version: 1)
             spec.placement.reserve.memory = 1 << 30
             world.apply(spec, on: index * 7 % hosts)

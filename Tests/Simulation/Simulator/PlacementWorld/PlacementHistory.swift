@@ -29,7 +29,7 @@ package struct PlacementHistory {
         world.provingDuration = [.milliseconds(0), .seconds(1)][Int(random.next() % 2)]
         let names = try (0..<4).map { try WorkloadName(namespace: "default", name: "w\($0)") }
         // A workload that must never run twice: an operator moves it at times, but never while its host doesn't answer.
-        var once = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
+        var once = SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
         once.placement.home = world.hosts[0].name
         world.apply(once, on: 0)
         for _ in 0..<(10 + random.next() % 20) {
@@ -42,7 +42,7 @@ package struct PlacementHistory {
     }
 
     private static func move(
-        _ world: inout PlacementWorld, _ spec: inout PlacedSpec, _ random: inout SeededRandom
+        _ world: inout PlacementWorld, _ spec: inout SchedulingSpec, _ random: inout SeededRandom
     ) {
         let one = Int(random.next() % UInt64(world.hosts.count))
         let other = world.hosts.count - 1
@@ -61,7 +61,7 @@ package struct PlacementHistory {
         switch random.next() % 10 {
         case 0...3:
             guard world.hosts[host].isAlive else { return }
-            var spec = PlacedSpec(
+            var spec = SchedulingSpec(
                 workload: names[Int(random.next() % UInt64(names.count))], version: 1 + random.next() % 5)
             spec.placement.count = .number(random.next() % 4)
             spec.placement.reserve.memory = 1 << 30

@@ -19,7 +19,7 @@ package struct PlacementLoss {
         world.decisionDelay = .milliseconds(UInt64(hosts) / 2)
         world.spread(
             try (0..<count).map {
-                PlacedSpec(workload: try WorkloadName(namespace: "default", name: "w\($0)"), version: 1)
+                SchedulingSpec(workload: try WorkloadName(namespace: "default", name: "w\($0)"), version: 1)
             })
         world.run(for: .seconds(5))
         let before: Int = world.tally.heartbeatBytes

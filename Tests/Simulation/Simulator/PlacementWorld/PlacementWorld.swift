@@ -71,8 +71,8 @@ package struct PlacementWorld {
     }
 
     /// Gives all hosts these specs, and has them run the instances in turn. That spares a large world its first placement.
-    package mutating func spread(_ specs: [PlacedSpec]) {
-        var known: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
+    package mutating func spread(_ specs: [SchedulingSpec]) {
+        var known: [WorkloadName: (stamp: UInt64, spec: SchedulingSpec)] = [:]
         for (number, spec) in specs.enumerated() {
             known[spec.workload] = (0, spec)
             let launch = HostPlacer.LocalInstance(epoch: 1, version: spec.version, standing: .ready)
@@ -94,7 +94,7 @@ package struct PlacementWorld {
     // MARK: What happens to it
 
     /// `mesh apply` on one host.
-    package mutating func apply(_ spec: PlacedSpec, on index: Int) {
+    package mutating func apply(_ spec: SchedulingSpec, on index: Int) {
         stamp += 1
         hosts[index].specs[spec.workload] = (stamp, spec)
         hosts[index].placer.update(spec, isNew: true)
@@ -343,7 +343,7 @@ package struct PlacementWorld {
         }
     }
 
-    private mutating func take(_ known: (stamp: UInt64, spec: PlacedSpec), at index: Int) {
+    private mutating func take(_ known: (stamp: UInt64, spec: SchedulingSpec), at index: Int) {
         guard known.stamp > hosts[index].specs[known.spec.workload]?.stamp ?? 0 else { return }
         hosts[index].specs[known.spec.workload] = known
         hosts[index].placer.update(known.spec)
@@ -358,7 +358,7 @@ package struct PlacementWorld {
         hosts[index].decidesAt = nil
         let launches = hosts[index].programs.mapValues(\.launch)
         hosts[index].facts.isNewcomer = now < hosts[index].listensUntil
-        let orders = hosts[index].placer.decide(launches, hosts[index].facts, at: now)
+        let orders = hosts[index].placer.decidePlacement(launches, hosts[index].facts, at: now)
         let reserved = hosts[index].placer.reservedResources
         let capacity = hosts[index].facts.capacity
         if reserved.memory > capacity.memory || reserved.processors > capacity.processors {
@@ -410,7 +410,7 @@ package struct PlacementWorld {
 
     /// The differences between the specs and the running programs; empty once there are none.
     package var shortcomings: [String] {
-        var wanted: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
+        var wanted: [WorkloadName: (stamp: UInt64, spec: SchedulingSpec)] = [:]
         // Specs with the stamp 0 are the same on all hosts.
         for host in stamp == 0 ? [hosts[0]] : hosts {
             for (name, known) in host.specs where wanted[name].map({ known.stamp > $0.stamp }) ?? true {

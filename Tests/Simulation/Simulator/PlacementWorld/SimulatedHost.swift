@@ -34,7 +34,7 @@ package struct SimulatedHost {
     /// When its next status may be sent.
     var showsAt = MonotonicTime(nanoseconds: 0)
     /// Specs with their stamps, as its replica of the state has them.
-    package var specs: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
+    package var specs: [WorkloadName: (stamp: UInt64, spec: SchedulingSpec)] = [:]
     /// Until this time the newly started host decides nothing.
     package var listensUntil = MonotonicTime(nanoseconds: 0)
     /// When it decides next; nil where nothing is due.

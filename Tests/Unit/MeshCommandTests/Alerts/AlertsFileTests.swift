@@ -17,7 +17,7 @@ struct AlertsFileTests {
 
     private func request(_ entry: String) throws -> AlertRequest {
         let time = WallTime(seconds: 1_800_000_000)
-        let incident = Incident(
+        let incident = AlertIncident(
             origin: "a", number: 1, AlertCondition(.restarting, "shop/web", on: "b", "ended <@all>"),
             since: time)
         let receiver = try #require(try read("mesh: 1\nalerts: [\(entry)]").first)

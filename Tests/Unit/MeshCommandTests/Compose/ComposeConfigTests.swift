@@ -59,7 +59,7 @@ struct ComposeConfigTests {
     /// Each workload's configuration, a line each, in one order.
     private func summary(_ plan: ComposePlan) -> [String] {
         plan.workloads.flatMap { workload in
-            YAMLText.configFileText(workload.configuration).split(separator: "\n").map {
+            ConfigYAMLWriter.configFileText(workload.configuration).split(separator: "\n").map {
                 "\(workload.service) \($0)"
             }
                 + ["\(workload.service) \(String(describing: workload.stopTimeout)) \(workload.limits)"]

@@ -58,7 +58,7 @@ import Workloads
                 precondition(plan.findings.allSatisfy { (1...lineCount).contains($0.line) })
                 for workload in plan.workloads {
                     precondition(workload.configuration.contradictions().isEmpty)
-                    let printed = Array(YAMLText.configFileText(workload.configuration).utf8)
+                    let printed = Array(ConfigYAMLWriter.configFileText(workload.configuration).utf8)
                     guard printed.count <= Limits.configurationBytesMaximum else { continue }
                     let again = try? ConfigurationCompiler.compile(printed, file: "printed").configuration
                     precondition(again == workload.configuration, String(decoding: printed, as: UTF8.self))

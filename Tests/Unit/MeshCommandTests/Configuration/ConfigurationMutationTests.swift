@@ -21,7 +21,7 @@ import Workloads
             let compiled = try? ConfigurationCompiler.compile(bytes, file: "web.yaml").configuration
             guard let compiled else { continue }
             taken += 1
-            let printed = Array(YAMLText.configFileText(compiled).utf8)
+            let printed = Array(ConfigYAMLWriter.configFileText(compiled).utf8)
             let again = try ConfigurationCompiler.compile(printed, file: "printed").configuration
             #expect(again == compiled, "\(String(decoding: bytes, as: UTF8.self))")
             #expect(try WorkloadConfiguration(canonical: compiled.encoded()) == compiled)

@@ -66,7 +66,7 @@ import Workloads
             ])
         #expect(read.health?.test == .command(["pg_isready", "-q"]) && read.health?.restarts == false)
         #expect(read.health?.interval == .seconds(90) && read.health?.startPeriod == .milliseconds(500))
-        #expect(try compile(YAMLText.configFileText(read)) == read)
+        #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }
 
@@ -74,7 +74,7 @@ import Workloads
     func defaults() throws {
         let read = try compile("mesh: 1\nworkload: web")
         #expect(read == WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "web")))
-        #expect(try compile(YAMLText.configFileText(read)) == read)
+        #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
     }
 
     @Test("ports that lead to others are read in both forms, and printed so that they read the same again")
@@ -84,7 +84,7 @@ import Workloads
         )
         #expect(read.serves.map(\.description) == ["80/tcp", "443/tcp", "53/udp", "any"])
         #expect(read.serves.map { read.programPort(of: $0).port } == [8080, 8443, 5353, 0])
-        #expect(try compile(YAMLText.configFileText(read)) == read)
+        #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }
 
@@ -105,7 +105,7 @@ import Workloads
         #expect(read.programs[0].command == ["python3", "-m", "http.server"])
         #expect(read.programs[1].command == ["/bin/sh", "-c", "echo $HOME; exec sleep 9"])
         #expect(read.programs[2].environment == ["A=1", "B="] && read.programs[2].restart == .never)
-        #expect(try compile(YAMLText.configFileText(read)) == read)
+        #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }
 
@@ -146,7 +146,7 @@ import Workloads
             ])
         #expect(read.placement.count == .number(3) && read.placement.reserve.processors == 500)
         #expect(read.placement.conditions.map(\.spelling) == ["host=a", "host!=b", "disk=ssd", "zone!=x"])
-        #expect(try compile(YAMLText.configFileText(read)) == read)
+        #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }
 
@@ -159,7 +159,7 @@ import Workloads
 
     @Test("what prints says every key, once")
     func printsEveryKey() throws {
-        let lines = YAMLText.configFileText(
+        let lines = ConfigYAMLWriter.configFileText(
             try compile("mesh: 1\nworkload: web\ninit: true\ninstance-addresses: false")
         ).split(separator: "\n")
         #expect(lines.map { String($0.prefix { $0 != ":" }) } == ConfigurationKey.all.map(\.name))

@@ -41,7 +41,7 @@ struct HTTPPortTests {
             try compile(
                 "serves: ['80:8080/HTTP', 8080, 5432]",
                 "accepts: [admin, 'client:80=get /a,, * /é,b=c/*, PUT /d,']") == configuration)
-        #expect(try compile(file: YAMLText.configFileText(configuration)) == configuration)
+        #expect(try compile(file: ConfigYAMLWriter.configFileText(configuration)) == configuration)
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
         let service = try #require(try plan(Self.serves, accepts).configuration("api"))
         #expect(service.accepts == configuration.accepts && service.httpProgramPorts == [8080])
@@ -52,7 +52,7 @@ struct HTTPPortTests {
         let configuration = try compile("serves: [{port: 80, protocol: http, balance: connection}]")
         #expect(configuration.balancesByConnection(web) && configuration.needsExtendedHTTPSyntax)
         #expect(try compile("serves: ['80/http,balance=connection']") == configuration)
-        #expect(try compile(file: YAMLText.configFileText(configuration)) == configuration)
+        #expect(try compile(file: ConfigYAMLWriter.configFileText(configuration)) == configuration)
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
         #expect(try compile("serves: ['80/http,balance=request']") == compile("serves: [80/http]"))
         for (rule, isWide) in [("GET /a/*", false), ("GET /*/a", true), ("LIST /a", true)] {
@@ -157,7 +157,7 @@ struct HTTPPortTests {
             !all[0].changedKeysNeedingRestart(in: all[1]).isEmpty
                 && all[1].changedKeysNeedingRestart(in: all[2]).isEmpty)
         let specs = all.map {
-            WorkloadSpec(settingsOf: $0, source: "s", directory: "/").embedding($0, continuing: nil)
+            WorkloadSpec(settingsOf: $0, source: "s", directory: "/").embedding($0, runningSpec: nil)
         }
         #expect(
             specs[0].launchVersion != specs[1].launchVersion

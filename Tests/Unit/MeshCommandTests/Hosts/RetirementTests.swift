@@ -29,14 +29,14 @@ struct RetirementTests {
         other.assignments[Slot(name, number)] = assignment
         other.duty = duty
         let view = HostPlacer(viewing: list, [(own, true), (other, isAlive)])
-        #expect(view.progress(of: name, in: .domain).state == .done)
+        #expect(view.rolloutProgress(of: name, in: .domain).state == .done)
         return view.retiringInstances(of: name).hosts
     }
 
     @Test(
         "an instance of an earlier version counts until it has exited",
-        arguments: [Assignment.Standing.ready, .leaving, .ending])
-    func earlierVersion(standing: HostStatus.Assignment.Standing) throws {
+        arguments: [Assignment.AssignmentPhase.ready, .leaving, .ending])
+    func earlierVersion(standing: HostStatus.Assignment.AssignmentPhase) throws {
         #expect(try retiringHosts(besides: Assignment(epoch: 1, version: 1, standing: standing)) == ["b"])
     }
 

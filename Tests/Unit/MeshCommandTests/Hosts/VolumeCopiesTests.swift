@@ -57,7 +57,7 @@ struct VolumeCopiesTests {
     func restored() {
         var former = hostStatus("a", usedAt: 95_000)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
-        former.details.lineages = ["shop/data": LineageRecord(adopting: nil, over: 2, nonce: 7)]
+        former.details.lineages = ["shop/data": VolumeLineageRecord(adopting: nil, over: 2, nonce: 7)]
         for (time, epoch, first) in [(90_000, 2, "a"), (96_000, 2, "b"), (90_000, 3, "b")]
             as [(UInt64, UInt64, String)]
         {
@@ -140,7 +140,7 @@ struct VolumeCopiesTests {
         (spec.volumes, spec.placement.home, spec.placement.data.copies) = (["shop/data"], "a", 2)
         let home = hostStatus("a", usedAt: 99_000, runs: true)
         var other = holder("b", from: "a", at: 99_000)
-        if isFull { other.details.pressure = HostPressure(.disk, isAcute: true) }
+        if isFull { other.details.pressure = HostResourcePressure(.disk, isAcute: true) }
         let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
         let forecast = LossForecast(
             losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],

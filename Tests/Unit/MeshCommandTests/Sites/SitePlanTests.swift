@@ -35,7 +35,7 @@ import Workloads
             "[{names: ['*.a.org', a.org], dns: ovh, OVH_ENDPOINT: eu, from: [10.0.0.0/8, 10.79.0.1], password: 'a:b c'}, 'http://*']"
         )
         #expect(
-            try ConfigurationCompiler.compile(Array(YAMLText.configFileText(whole).utf8), file: "")
+            try ConfigurationCompiler.compile(Array(ConfigYAMLWriter.configFileText(whole).utf8), file: "")
                 .configuration
                 == whole)
         #expect(try WorkloadConfiguration(canonical: whole.encoded()) == whole)

@@ -41,7 +41,7 @@ private struct Manager {
         policies = PolicyStore(domain: roots.bundle.id, keepsReplaced: true)
     }
 
-    var trust: OrderTrust { OrderTrust(bundle: roots.bundle, revoked: policies.policies.revokedKeyIDs) }
+    var trust: OrderVerifier { OrderVerifier(bundle: roots.bundle, revoked: policies.policies.revokedKeyIDs) }
     var revocations: Set<PolicyRevocation> {
         Set(policies.policies.validPolicies.flatMap(\.document.revocations))
     }
@@ -111,7 +111,7 @@ private struct Manager {
                 continue
             }
             store[key] = value
-            if let next = try? disputes.resolve(value.bytes, under: key, orders, trust) {
+            if let next = try? disputes.resolve(value.bytes, forKey: key, current: orders, trust: trust) {
                 carryOut(next, at: step)
             }
         }
@@ -125,7 +125,7 @@ private struct Manager {
 
     static func time(_ step: Int) -> MonotonicTime { MonotonicTime(nanoseconds: 0) + .seconds(UInt64(step)) }
 
-    private mutating func carryOut(_ next: OrderConflictResolver.Step, at step: Int) {
+    private mutating func carryOut(_ next: OrderConflictResolver.Resolution, at step: Int) {
         switch next {
         case .write(let key, let bytes):
             store[key] = Value(written: max(step * 1_000, (store[key]?.written ?? 0) + 1), bytes: bytes)
@@ -208,7 +208,7 @@ private struct History {
         default:
             let name = "x\(numbers.below(2))"
             let subject = PlacementOrder.Subject.host(name, duty: "open", labels: ["step": "\(step)"])
-            let last = hosts[actor].orders[PlacementOrder.key(ofHost: name)]?.order.subject
+            let last = hosts[actor].orders[PlacementOrder.storeKey(ofHost: name)]?.order.subject
             ancestors[subject] = last.map { (ancestors[$0] ?? []).union([$0]) } ?? []
             hosts[actor].apply(subject, at: step, clockAhead: actor == 1 ? 7 : 0)
         }
@@ -254,7 +254,7 @@ private struct History {
         second.apply(.host("h3", duty: "drained", labels: [:]), at: 1, clockAhead: 0)
         let (key, entry) = try #require(second.orders.first)
         #expect(throws: PlacementOrderError.notSigned) {
-            try late.disputes.resolve(entry.bytes, under: key, late.orders, late.trust)
+            try late.disputes.resolve(entry.bytes, forKey: key, current: late.orders, trust: late.trust)
         }
         late.review(at: 2)
         #expect(late.orders.isEmpty)
@@ -275,15 +275,17 @@ private struct History {
             for (own, other) in host.replaced where history.ancestors[other]?.contains(own) == false {
                 #expect(host.told.contains(own), place)
             }
-            let orphans = host.disputes.unreplacedRevokedOrders(at: Manager.time(history.step))
+            let orphans = host.disputes.keysOfUnreplacedRevokedOrders(at: Manager.time(history.step))
             for (key, entry) in host.orders {
                 // An orphan holds only where no host has another order, and its host tells of it.
                 let others = hosts.map { $0.orders[key]?.bytes }
                 if orphans.contains(key) {
-                    #expect(others.allSatisfy { $0.map(host.trust.hasRevoked(keyOf:)) ?? true }, place)
+                    #expect(
+                        others.allSatisfy { $0.map(host.trust.isSigningKeyRevoked(ofOrder:)) ?? true }, place)
                 } else {
                     #expect(
-                        others.allSatisfy { $0 == entry.bytes } && !host.trust.hasRevoked(keyOf: entry.bytes),
+                        others.allSatisfy { $0 == entry.bytes }
+                            && !host.trust.isSigningKeyRevoked(ofOrder: entry.bytes),
                         place)
                 }
             }

@@ -1,0 +1,82 @@
+// A manager's entry in the domain's store: the public key to which others encrypt data for it, and its own alert settings and
+// ledger, encrypted for the other managers. A manager is any host whose operator key covers all workload names.
+//
+//     [ [body, signature], certificate ]
+//
+// Any host can write to the store, so a record is trusted only by its signature.
+
+import Identity
+import Orders
+import Primitives
+import Workloads
+
+package struct ManagerAlertRecord: Hashable, Sendable {
+    package static let keyPrefix = "manager:"
+
+    package let host: String
+    /// A number that increases with each record that the host writes.
+    package let revision: UInt64
+    package let sealKey: X25519PublicKey
+    package let certificate: Certificate
+    private let sealed: [UInt8]
+
+    /// Decrypts the alert settings and the ledger. Returns nil if they aren't encrypted for `reader`.
+    package func decrypt(with reader: SealDecryptionKey) -> (settings: AlertSettings, ledger: AlertLedger)? {
+        guard let bytes = reader.decrypt(sealed),
+            let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 2),
+            let settings = try? AlertSettings(canonical: fields.bytes(0))
+        else { return nil }
+        return (settings, AlertLedger(fields[1]))
+    }
+
+    package static func encodeSigned(
+        by manager: ManagerSigningKey, on host: String, revision: UInt64, _ settings: AlertSettings,
+        _ ledger: AlertLedger, for readers: [X25519PublicKey], seed: [UInt8]
+    ) -> [UInt8] {
+        let content = CBOR.array([.bytes(settings.encoded()), ledger.item]).encoded()
+        let body = CBOR.array([
+            .text(host), .unsigned(revision), .bytes(manager.seal.publicKey.bytes),
+            .bytes(MultiRecipientEncryptor(seed: seed).seal(content, for: readers)),
+        ])
+        return manager.certificate.signedRecord(
+            body.encoded(), context: .managerRecord, signedBy: manager.key)
+    }
+
+    /// Decodes and verifies a record. Returns nil if it is malformed, or isn't signed by a trusted manager.
+    package init?(canonical bytes: [UInt8], _ trust: OrderVerifier, at now: WallTime) {
+        guard let (body, certificate) = trust.verifiedRecord(bytes, context: .managerRecord, at: now),
+            certificate.isManagerCertificate,
+            let fields = try? CBORFields(array: CBOR(canonical: body)), let host = fields[0]?.asText,
+            let revision = fields[1]?.asCounter, let key = try? X25519PublicKey(fields.bytes(2)),
+            let sealed = fields[3]?.asBytes
+        else { return nil }
+        self.host = host
+        self.revision = revision
+        sealKey = key
+        self.certificate = certificate
+        self.sealed = sealed
+    }
+}
+
+/// This host's operator key, if it covers all workload names and so makes the host a manager.
+package struct ManagerSigningKey: Sendable {
+    fileprivate let key: SigningKeyPair
+    package let certificate: Certificate
+    package let seal: SealDecryptionKey
+
+    package init?(_ key: SigningKeyPair, _ certificate: Certificate, _ trust: OrderVerifier, at now: WallTime)
+    {
+        guard certificate.signingKey == key.publicKey, certificate.isManagerCertificate,
+            trust.trustsCertificate(certificate, at: now)
+        else { return nil }
+        self.key = key
+        self.certificate = certificate
+        seal = SealDecryptionKey(of: key)
+    }
+}
+
+extension Certificate {
+    fileprivate var isManagerCertificate: Bool {
+        contents.kind == .placement && contents.names.contains(.everything)
+    }
+}

@@ -1,0 +1,71 @@
+// Detects two machines that run from copies of one disk, and so claim to be the same host. The one that started later withdraws.
+// Performs no I/O.
+//
+// Theory of operation
+//
+//   Each heartbeat carries a `RunnerRunIdentity`. A runner may receive a heartbeat with its own host's name and the identity of a
+//   later run. It then includes a MAC of that run's random number in its next heartbeats. Only a machine with the host's key can
+//   compute the MAC, and it is valid for no other run. So another host can't make this one withdraw, although it can write any
+//   heartbeat.
+
+import Identity
+import Primitives
+
+/// Identifies one run of a host's runner, distinguishing it from all other runs with the same host name.
+package struct RunnerRunIdentity: Hashable, Sendable {
+    package var number: UInt64
+    /// The run's start time by the wall clock, in milliseconds.
+    package var start: UInt64
+    /// The time of the `HostRestorationRecord` by which this machine became the host, or 0 if it wasn't restored.
+    package var restoration: UInt64
+    /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
+    package var code: [UInt8] = []
+
+    package init(number: UInt64, start: UInt64, restoration: UInt64) {
+        self.number = number
+        self.start = start
+        self.restoration = restoration
+    }
+
+    package var item: CBOR {
+        .array([.unsigned(number), .unsigned(start), .unsigned(restoration), .bytes(code)])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "mark of a run", atLeast: 4)
+        try self.init(number: fields.unsigned(0), start: fields.unsigned(1), restoration: fields.unsigned(2))
+        code = try fields.bytes(3, maximum: 32)
+    }
+}
+
+package struct ClonedHostDetector: Sendable {
+    /// The identity of this run, which is sent in this host's heartbeats.
+    package private(set) var own: RunnerRunIdentity
+    /// Whether this machine is a clone, because an earlier run of the same host has proved that it is still alive.
+    package private(set) var isClone = false
+    private let key: [UInt8]
+    private var lastHeard: UInt64?
+
+    /// Creates a detector for the run `own`. The MAC key is derived from `secret`, which only this host may know.
+    package init(_ own: RunnerRunIdentity, secret: [UInt8]) {
+        self.own = own
+        key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
+    }
+
+    /// Processes the run identity of a heartbeat that carries this host's name.
+    ///
+    /// - Returns: whether the identity belongs to a newly seen other run, which should be sent a heartbeat immediately.
+    package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
+        // Ignore this run's own identity. Also ignore a run with a different restoration time, because `HostRestorationRecord` settles
+        // the conflict between a restored host and its original.
+        guard other.number != own.number, other.restoration == own.restoration else { return false }
+        if other.code == authenticationCode(for: own) { isClone = true }
+        if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }
+        defer { lastHeard = other.number }
+        return lastHeard != other.number
+    }
+
+    private func authenticationCode(for run: RunnerRunIdentity) -> [UInt8] {
+        HMACSHA256.authenticationCode(of: CBOR.unsigned(run.number).encoded(), key: key)
+    }
+}

@@ -1,0 +1,53 @@
+// Derives the state of a failover lease from the statuses of the live hosts, and whether it needs a new deployment order.
+// Performs no I/O.
+
+import Workloads
+
+package struct LeaseAssessment: Sendable {
+    package enum LeaseHealth: Hashable, Sendable {
+        /// The home host holds the lease, or is about to get it.
+        case sound
+        /// Too few voters are responding for any host to get the lease.
+        case noMajority
+        /// A majority hasn't heard from the home host for so long that its lease has expired. Another host may take over.
+        case lapsed
+        /// The deployment order was written without knowledge of a later term, so voters reject it. `home` is the host with the
+        /// newest data.
+        case stale(home: String)
+    }
+
+    /// The newest set of voters that any of the hosts knows.
+    package let voters: LeaseVoters
+    /// The voters that are responding.
+    package let answering: [String]
+    package let isHeld: Bool
+    package let verdict: LeaseHealth
+    /// The highest epoch that any of the hosts has voted for.
+    package let epoch: UInt64
+
+    /// Derives the lease's state.
+    ///
+    /// - Parameters:
+    ///   - term: the term according to the deployment order.
+    ///   - living: the status of the lease on each responding host.
+    ///   - off: the hosts that an operator has declared powered off.
+    package init(
+        _ origin: TakeoverLeaseIdentity, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
+    ) {
+        let statuses = living.filter { $0.value.record.origin == origin }
+        let records = statuses.values.map(\.record)
+        voters = records.map(\.voters).max { $1.isNewer(than: $0) } ?? LeaseRecord(origin).voters
+        answering = voters.hosts.filter { statuses[$0] != nil }
+        isHeld = statuses[term.holder]?.isHeld == true
+        epoch = records.map { max($0.promise.epoch, $0.voters.term.epoch) }.max() ?? 0
+        let counted = voters.effectiveVoters(poweredOff: off, holder: term.holder)
+        if !isHeld, counted.count(where: { statuses[$0] != nil }) < voters.quorumSize(poweredOff: off) {
+            verdict = .noMajority
+        } else if !records.allSatisfy({ $0.mayVote(for: term) }) {
+            verdict = .stale(home: voters.term.isSameOrSucceeded(by: term) ? term.holder : voters.term.holder)
+        } else {
+            let missing = Set(statuses.filter { $0.value.lapsed == term }.keys)
+            verdict = !isHeld && voters.isQuorum(missing, poweredOff: off) ? .lapsed : .sound
+        }
+    }
+}

@@ -1,0 +1,60 @@
+// The domain's record of the jobs that have run. Performs no I/O.
+//
+// Theory of operation
+//
+//   The scheduler doesn't know this record, and assigns a job's instance to another host whenever the previous host has left.
+//   That host checks its ledger first, and shows a recorded run as finished without starting it. Each host takes the latest
+//   record of each instance from all host statuses, and republishes it in its own. So a record outlives the host that created it.
+//   A new run, as after `mesh restart`, has a different ID, and the records of the previous run are dropped.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct JobRunLedger: Sendable {
+    package private(set) var records: [Slot: JobRunRecord]
+    /// The ID of the run that each workload's current deployment order requests.
+    private var runs: [WorkloadName: UInt64] = [:]
+
+    package init(_ records: [Slot: JobRunRecord] = [:]) { self.records = records }
+
+    /// Sets the run that a workload's order requests, and drops the records of other runs. `run` is nil if the workload was
+    /// removed or isn't a job.
+    package mutating func setCurrentRun(_ run: UInt64?, of name: WorkloadName) {
+        guard runs[name] != run || run == nil else { return }
+        runs[name] = run
+        records = records.filter { $0.key.workload != name || $0.value.run == run }
+    }
+
+    package mutating func mergeRecords(from status: HostStatus) {
+        for (slot, record) in status.details.runs where record.run == runs[slot.workload] {
+            if self[slot].map(record.supersedes) ?? true { records[slot] = record }
+        }
+    }
+
+    /// The record of an instance, or nil unless it belongs to the run that the deployment order requests.
+    package subscript(slot: Slot) -> JobRunRecord? {
+        records[slot].flatMap { $0.run == runs[slot.workload] ? $0 : nil }
+    }
+
+    /// Records the state of an instance on this host.
+    ///
+    /// - Parameter time: the run's time, or nil to keep the time of the existing record, if there is one.
+    package mutating func recordState(
+        _ state: JobRunRecord.State, failures: UInt32 = 0, time: WallTime? = nil, of slot: Slot,
+        on host: String,
+        at now: WallTime
+    ) {
+        guard let run = runs[slot.workload] else { return }
+        let known: JobRunRecord? = self[slot]
+        let time: WallTime = time ?? known?.time ?? now
+        if let known {
+            let isSame: Bool =
+                known.state == state && known.time == time && (state.isFinished || known.failures == failures)
+            if isSame || known.state.isFinished && !state.isFinished { return }
+        }
+        records[slot] = JobRunRecord(
+            run: run, number: (known?.number ?? 0) + 1, host: host, state: state, failures: failures,
+            time: time)
+    }
+}

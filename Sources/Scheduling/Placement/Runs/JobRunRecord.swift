@@ -1,0 +1,77 @@
+// The last run of a job's instance, which every host stores and republishes in its status.
+
+import Primitives
+import Workloads
+
+package struct JobRunRecord: Hashable, Sendable {
+    package enum State: Hashable, Sendable {
+        /// The run may start on any host, because it is to be retried, mesh has interrupted it, or it follows a schedule.
+        case open
+        /// The program is running, or was running when its host was lost.
+        case begun
+        case exited(code: Int32)
+        case killed(signal: Int32)
+        /// The run was stopped at the job's deadline.
+        case expired
+
+        package var isFinished: Bool { self != .open && self != .begun }
+    }
+
+    /// The ID of the run; see `WorkloadSpec.jobRunID`.
+    package let run: UInt64
+    /// A revision number that increases with each change of the record.
+    let number: UInt64
+    package let host: String
+    package let state: State
+    /// The number of failed attempts.
+    package let failures: UInt32
+    /// When the first attempt began or, for a scheduled job, the last scheduled time that was acted on.
+    package let time: WallTime
+
+    /// Returns whether this record replaces `other`. A finished record beats an unfinished one, because a finished state is
+    /// final. Otherwise the higher revision wins.
+    func supersedes(_ other: JobRunRecord) -> Bool {
+        (state.isFinished ? 1 : 0, number, host) > (other.state.isFinished ? 1 : 0, other.number, other.host)
+    }
+}
+
+extension [Slot: JobRunRecord] {
+    package var item: CBOR {
+        .array(
+            sorted { $0.key < $1.key }.map { slot, record in
+                let (kind, value): (UInt64, Int32) =
+                    switch record.state {
+                    case .open: (0, 0)
+                    case .begun: (1, 0)
+                    case .exited(let code): (2, code)
+                    case .killed(let signal): (3, signal)
+                    case .expired: (4, 0)
+                    }
+                return .array([
+                    slot.item, .unsigned(record.run), .unsigned(record.number), .text(record.host),
+                    .unsigned(kind),
+                    .bitPattern(value), .unsigned(UInt64(record.failures)), record.time.item,
+                ])
+            })
+    }
+
+    package init(runs items: [CBOR]) throws(CBORError) {
+        self = [:]
+        for item in items {
+            let row = try CBORFields(array: item, of: "runs", atLeast: 8)
+            let state: JobRunRecord.State =
+                switch try row.unsigned(4) {
+                case 0: .open
+                case 2: .exited(code: try row.int32FromBitPattern(5))
+                case 3: .killed(signal: try row.int32FromBitPattern(5))
+                case 4: .expired
+                // Treat an unknown state from a later release as started, so that the job isn't run again.
+                default: .begun
+                }
+            self[try Slot(row.item(0))] = try JobRunRecord(
+                run: row.unsigned(1), number: row.unsigned(2, below: 1 << 62), host: row.text(3, maximum: 64),
+                state: state,
+                failures: row.integer(6), time: row.wallTime(7))
+        }
+    }
+}

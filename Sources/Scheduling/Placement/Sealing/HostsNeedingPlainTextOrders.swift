@@ -1,0 +1,55 @@
+// Tracks the hosts whose release predates encrypted orders, and the workloads whose orders must be in plain text for them.
+//
+// A host's status is unsigned, so it alone never causes plain text. That also takes signed data: the host's own announcement, and
+// the names in its issuer's certificate. So a host that pretends to be old exposes only orders that it may read anyway.
+
+import Identity
+import Primitives
+
+package struct HostsNeedingPlainTextOrders: Hashable, Sendable {
+    /// For each host whose status is from a release without encrypted orders, the workload names that it has proved it may run.
+    package private(set) var names: [String: [IdentityPattern]] = [:]
+    private var living: Set<String> = []
+    /// Whether this host's node process is from a release without encrypted orders, which doesn't report what other hosts may run.
+    package private(set) var hasEarlierNode = false
+
+    package init() {}
+
+    /// Finds the hosts of earlier releases among `others`. `known` has the hosts that this host's node process has verified.
+    package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
+    {
+        hasEarlierNode = known[own]?.readsSealedOrders == false
+        for (hostStatus, isAlive) in others where hostStatus.isOfEarlierRelease && hostStatus.host != own {
+            let proved: [IdentityPattern]? = known[hostStatus.host].map {
+                hasEarlierNode ? [.everything] : $0.readsSealedOrders ? [] : $0.names
+            }
+            names[hostStatus.host] = proved ?? []
+            if isAlive { living.insert(hostStatus.host) }
+        }
+    }
+
+    /// Returns whether the workload's deployment orders must be written in plain text: for mesh's own workloads, and if a live
+    /// host of an earlier release may run the workload.
+    package func mustWritePlainTextOrders(of name: WorkloadName) -> Bool {
+        IdentityPattern.meshOwn.matches(name) || living.contains { mayRun($0, name) }
+    }
+
+    /// Returns whether the workload's orders that are already in plain text must stay so, because an unresponsive old host may
+    /// come back.
+    func mustKeepPlainTextOrders(of name: WorkloadName) -> Bool {
+        IdentityPattern.meshOwn.matches(name) || names.keys.contains { mayRun($0, name) }
+    }
+
+    /// Returns whether `host` can't read the workload's orders. Such a host neither runs its instances nor coordinates their placement.
+    package func isUnableToReadOrders(_ host: String, of name: WorkloadName) -> Bool {
+        names[host] != nil && !mustKeepPlainTextOrders(of: name)
+    }
+
+    private func mayRun(_ host: String, _ name: WorkloadName) -> Bool {
+        names[host]?.contains { $0.matches(name) } == true
+    }
+}
+
+extension HostStatus {
+    package var isOfEarlierRelease: Bool { details.instances == nil }
+}

@@ -1,0 +1,263 @@
+// Encrypts and decrypts deployment orders as they pass between a host and the domain's store, which every host has.
+//
+// Theory of operation
+//
+//     [ outline with its signature, certificate, seal ]     the first two are empty if no operator key was available
+//
+//   The seal is the whole signed order, encrypted. A host that can decrypt it follows and stores that order, as if it had arrived
+//   in plain text. Other hosts follow the outline (`WorkloadSpec.publicOutline`), a redacted spec that suffices to place the workload
+//   and open its ports.
+//
+//   So any reader can encrypt an order again for a host that has joined, or write it in plain text for a host of an earlier
+//   release, without changing the order. Readers compare the store with the keys that they know, and take turns in the order of
+//   their names. Usually the first has repaired an entry before the second one's turn.
+
+import Identity
+import Orders
+import Primitives
+import Workloads
+
+package struct OrderEncryptionLayer {
+    /// Metadata about the store's latest value for a key, without the value's content.
+    private struct StoredOrderInfo {
+        /// The issue time of the stored order or, if it can't be decrypted, of its redacted outline.
+        var issuedAt: WallTime?
+        /// The hashes of the keys to which the order is encrypted, or nil if it is in plain text.
+        var hints: Set<[UInt8]>?
+        var isReadable = true
+        /// The version and encoding of the redacted order (outline), if it has been verified.
+        var outline: (version: UInt64, parts: [CBOR])?
+    }
+
+    package var earlier = HostsNeedingPlainTextOrders() {
+        didSet { if earlier != oldValue { isOutdated = true } }
+    }
+    /// The time at which `storeKeysDueForRewrite` must be called again even if nothing has changed.
+    package private(set) var next: MonotonicTime?
+
+    private let sealer: MultiRecipientEncryptor
+    private var own: [OrderDecryptionKey] = []
+    /// The operator keys in `own` that the domain trusts.
+    private var signers: [OrderDecryptionKey] = []
+    private var readers = OrderReaderRegistry()
+    private var trust: OrderVerifier?
+    private var stored: [String: StoredOrderInfo] = [:]
+    private var records: [String: [UInt8]] = [:]
+    /// `turns` has the time at which this host may rewrite each store key. `pauses` has the earliest time for a repeated rewrite.
+    private var turns: [String: MonotonicTime] = [:]
+    private var pauses: [String: MonotonicTime] = [:]
+    /// The keys whose stored orders may need to be encrypted again. While `isOutdated` is set, all keys are checked.
+    private var doubts: Set<String> = []
+    private var isOutdated = false
+
+    /// Creates the sealing state from a `seed` of 32 random bytes.
+    package init(seed: [UInt8]) { sealer = MultiRecipientEncryptor(seed: seed) }
+
+    /// Returns the workload whose current or previous order is stored under `key`, or nil for any other key.
+    package static func workload(forStoreKey key: String) -> WorkloadName? {
+        let parts = key.dropping(prefix: PlacementOrder.formerPrefix).split(separator: "/")
+        guard parts.count == 3, parts[0] == PlacementOrder.keyPrefix + "run" else { return nil }
+        return try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
+    }
+
+    /// Discards the cached view of the store, because the whole store is about to be read again.
+    package mutating func clearStoreCache() {
+        stored = [:]
+        records = [:]
+        turns = [:]
+    }
+
+    // MARK: Readers
+
+    package func mayReadOrders(of name: WorkloadName) -> Bool {
+        own.contains { $0.certificate.coversWorkload(name) }
+    }
+
+    /// The certificates of all verified readers. The set changes whenever the readers of any workload do.
+    package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
+
+    /// Sets this host's decryption keys, with the issuer's first, and the current trust bundle and revocations.
+    package mutating func updateKeysAndTrust(
+        _ keys: [OrderDecryptionKey], _ trust: OrderVerifier, at now: WallTime
+    ) {
+        let isNew = trust != self.trust
+        let before = readers.readers
+        readers.reverifyRecords(trust, hasTrustChanged: isNew, at: now)
+        if isNew || keys.map(\.certificate) != own.map(\.certificate) {
+            own = keys
+            self.trust = trust
+            isOutdated = true
+            signers = keys.filter { $0.signer != nil && trust.trustsCertificate($0.certificate, at: now) }
+            for key in publishedKeys {
+                readers.receiveRecord(
+                    key.record, under: OrderReaderRegistry.storeKey(for: key.certificate), trust, at: now)
+            }
+            for (key, entry) in stored {
+                guard let outline = entry.outline,
+                    trust.isSigningKeyRevoked(ofOrder: CBOR.array(outline.parts).encoded())
+                else { continue }
+                stored[key]?.outline = nil
+            }
+        }
+        if readers.readers != before { isOutdated = true }
+    }
+
+    /// The keys that this host publishes. If the issuer's certificate covers all workloads, only the issuer's key is published.
+    private var publishedKeys: [OrderDecryptionKey] {
+        own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
+    }
+
+    package mutating func receiveReaderRecord(_ bytes: [UInt8], under key: String, at now: WallTime) {
+        if own.contains(where: { OrderReaderRegistry.storeKey(for: $0.certificate) == key }) {
+            records[key] = bytes
+        }
+        if let trust { readers.receiveRecord(bytes, under: key, trust, at: now) }
+        isOutdated = true
+    }
+
+    /// Returns this host's reader records that the store lacks, and marks them as written.
+    package mutating func takeUnpublishedReaderRecords() -> [(key: String, value: [UInt8])] {
+        publishedKeys.compactMap { own in
+            let key = OrderReaderRegistry.storeKey(for: own.certificate)
+            return records.updateValue(own.record, forKey: key) == own.record ? nil : (key, own.record)
+        }
+    }
+
+    /// Encrypts content to the keys that may read a workload's orders.
+    func encrypt(_ content: [UInt8], forReadersOf name: WorkloadName?) -> [UInt8] {
+        sealer.seal(content, for: readers.authorizedReaders(for: name).map(\.key))
+    }
+
+    func decryptWithOwnKeys(_ seal: [UInt8]) -> [UInt8]? {
+        own.lazy.compactMap { $0.seal.decrypt(seal) }.first
+    }
+
+    // MARK: Orders
+
+    /// Returns the bytes that this host should verify for a store value: the decrypted order if possible, and otherwise the value
+    /// itself.
+    ///
+    /// - Returns: nil if the value is neither encrypted for this host nor has a redacted outline.
+    package mutating func decryptStoredOrder(_ value: [UInt8], under key: String) -> [UInt8]? {
+        markForReencryptionCheck(key)
+        guard let fields = try? CBORFields(array: CBOR(canonical: value)), let seal = fields[2]?.asBytes
+        else {
+            stored[key] = PlacementOrder(accepted: value).flatMap { order in
+                order.spec?.isOutline == false ? StoredOrderInfo(issuedAt: order.issuedAt) : nil
+            }
+            return value
+        }
+        let bytes = decryptWithOwnKeys(seal)
+        let order = bytes.flatMap { PlacementOrder(accepted: $0) }
+        let outline = try? trust?.decodeVerified(value)
+        var entry = StoredOrderInfo(
+            issuedAt: (order ?? outline)?.issuedAt, hints: SealDecryptionKey.readerKeyHashes(in: seal),
+            isReadable: bytes != nil)
+        if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
+            entry.outline = (outline.version, Array(fields.elements[..<2]))
+        }
+        // Don't track an order that decrypts but can't be decoded. It is from a later release, and is left to the hosts that
+        // understand it.
+        stored[key] = bytes != nil && order == nil ? nil : entry
+        return bytes ?? (fields[0] == .bytes([]) ? nil : value)
+    }
+
+    /// Returns the form in which an order is written to the store. The order is encrypted, unless it has no full spec, is for one
+    /// of mesh's own workloads, or must be readable by a host of an earlier release.
+    package mutating func encryptOrderForStore(_ bytes: [UInt8], under key: String) -> [UInt8] {
+        guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
+            !earlier.mustWritePlainTextOrders(of: spec.workload)
+        else { return bytes }
+        var parts: [CBOR]?
+        if let own = keyToSignRedactedOrder(of: order, bytes), let signer = own.signer {
+            let outline = order.outline.signed(by: signer, certificate: own.certificate)
+            parts = try? CBOR(canonical: outline).asArray
+        } else {
+            parts =
+                storedRedactedOrder(of: order, under: order.key)
+                ?? storedRedactedOrder(of: order, under: PlacementOrder.formerPrefix + order.key)
+        }
+        return CBOR.array(
+            (parts ?? [.bytes([]), .bytes([])]) + [.bytes(encrypt(bytes, forReadersOf: spec.workload))]
+        )
+        .encoded()
+    }
+
+    private func storedRedactedOrder(of order: PlacementOrder, under key: String) -> [CBOR]? {
+        guard let entry = stored[key], entry.issuedAt == order.issuedAt, let outline = entry.outline,
+            outline.version == order.version
+        else { return nil }
+        return outline.parts
+    }
+
+    /// Returns a key of this host that can sign the order's redacted outline. Returns nil if this host has none, or if the
+    /// order's own signing key was revoked.
+    private func keyToSignRedactedOrder(of order: PlacementOrder, _ bytes: [UInt8]) -> OrderDecryptionKey? {
+        guard let name = order.spec?.workload, trust?.isSigningKeyRevoked(ofOrder: bytes) == false else {
+            return nil
+        }
+        return signers.first {
+            $0.certificate.coversWorkload(name) && order.issuedAt < $0.certificate.notAfter
+        }
+    }
+
+    // MARK: Repairing stored orders
+
+    /// Marks a key to be checked for repair. Call this when this host's order for that key changes.
+    package mutating func markForReencryptionCheck(_ key: String) { doubts.insert(key) }
+
+    /// Returns the keys whose orders this host must write to the store again now.
+    ///
+    /// - Parameters:
+    ///   - held: returns the order that this host has for a key.
+    ///   - precedes: returns whether a host is alive and its turn comes before this host's.
+    package mutating func storeKeysDueForRewrite(
+        localOrder held: (String) -> [UInt8]?, hostGoesFirst precedes: (String) -> Bool, at now: MonotonicTime
+    ) -> [String] {
+        guard isOutdated || !doubts.isEmpty || next.map({ $0 <= now }) == true else { return [] }
+        var (due, waiting): ([String], [String: MonotonicTime]) = ([], [:])
+        pauses = pauses.filter { $0.value > now }
+        for key in doubts.union(isOutdated ? Array(stored.keys) : Array(turns.keys)) {
+            guard let entry = stored[key], let name = OrderEncryptionLayer.workload(forStoreKey: key),
+                mayReadOrders(of: name),
+                needsRewrite(entry, of: name, held(key))
+            else { continue }
+            let before = readers.authorizedReaders(for: name).count { reader in
+                guard case .host(let host)? = reader.certificate.subject else { return false }
+                return entry.hints?.contains(reader.hint) != false && precedes(host)
+            }
+            let turn =
+                turns[key] ?? max(now + Limits.sealTurnDuration * UInt64(min(before, 10)), pauses[key] ?? now)
+            if turn <= now {
+                due.append(key)
+                pauses[key] = now + Limits.sealPauseDuration
+            }
+            waiting[key] = turn <= now ? pauses[key] : turn
+        }
+        (turns, next, doubts, isOutdated) = (waiting, waiting.values.min(), [], false)
+        return due.sorted()
+    }
+
+    private func needsRewrite(_ entry: StoredOrderInfo, of name: WorkloadName, _ held: [UInt8]?) -> Bool {
+        var isWrong = !earlier.mustKeepPlainTextOrders(of: name)
+        if let hints = entry.hints {
+            isWrong =
+                !entry.isReadable || earlier.mustWritePlainTextOrders(of: name)
+                || readers.authorizedReaders(for: name).contains { !hints.contains($0.hint) }
+        }
+        // Repair only if the store has the same order as this host. Conflicts between different orders are resolved by `OrderConflictResolver`.
+        guard isWrong || entry.hints != nil && entry.outline == nil, let held,
+            let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
+            entry.issuedAt ?? order.issuedAt == order.issuedAt
+        else { return false }
+        return isWrong || keyToSignRedactedOrder(of: order, held) != nil
+    }
+}
+
+extension Limits {
+    /// The interval between two hosts' turns to repair an encrypted order.
+    static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
+    /// The minimum interval between two rewrites of one store key by one host. This limits rewrites while hosts disagree about
+    /// who may read the order.
+    static let sealPauseDuration = MonotonicTime.Duration.seconds(1)
+}

@@ -1,0 +1,130 @@
+// The public keys to which deployment orders are encrypted. Each host publishes one in the domain's store, signed by its issuer's
+// key, and a second one signed by its operator key if that covers more names. The attached certificate says which workloads'
+// orders the key may read.
+//
+//     [ [X25519 key, signature], certificate ]
+//
+// Any host can write to the store, so a record is trusted only by its signature.
+
+import Identity
+import Orders
+import Primitives
+import Workloads
+
+/// A key with which this host decrypts deployment orders.
+package struct OrderDecryptionKey: Sendable {
+    package let certificate: Certificate
+    let seal: SealDecryptionKey
+    let record: [UInt8]
+    /// The key that signs redacted orders (outlines). Nil for an issuer's key, which isn't retained.
+    let signer: SigningKeyPair?
+
+    package init?(_ key: SigningKeyPair, _ certificate: Certificate) {
+        guard certificate.signingKey == key.publicKey else { return nil }
+        self.certificate = certificate
+        seal = SealDecryptionKey(of: key)
+        record = certificate.signedRecord(seal.publicKey.bytes, context: .orderReader, signedBy: key)
+        signer = certificate.kind == .placement ? key : nil
+    }
+}
+
+package struct OrderReaderRegistry: Sendable {
+    struct Reader: Hashable, Sendable {
+        let key: X25519PublicKey
+        let hint: [UInt8]
+        let certificate: Certificate
+    }
+
+    package static let keyPrefix = "reader:"
+
+    /// The verified readers, by their keys in the store.
+    private(set) var readers: [String: Reader] = [:]
+    /// The reader records as received, verified or not. They are retained because a record can arrive before the trust bundle
+    /// that contains its root.
+    private var heard: [String: [UInt8]] = [:]
+    private var heardBytes = 0
+
+    static func storeKey(for certificate: Certificate) -> String {
+        keyPrefix + certificate.signingKey.keyID.hex
+    }
+
+    /// Processes a reader record from the store. A verified record is replaced only by a verified one whose certificate is no older.
+    mutating func receiveRecord(_ bytes: [UInt8], under key: String, _ trust: OrderVerifier, at now: WallTime)
+    {
+        guard heard[key] != bytes, bytes.count <= 2 * Limits.certificateBytesMaximum else { return }
+        let reader = OrderReaderRegistry.verifiedReader(bytes, under: key, trust, at: now)
+        if let known = readers[key] {
+            guard let reader, reader.certificate.notBefore >= known.certificate.notBefore else { return }
+        }
+        guard reader != nil || heardBytes < Limits.readerRecordsBytesMaximum else { return }
+        heardBytes += bytes.count - (heard[key]?.count ?? 0)
+        heard[key] = bytes
+        readers[key] = reader
+    }
+
+    /// Verifies all records again if `isNew` says that the revocations or roots have changed, or if a reader's certificate has expired.
+    mutating func reverifyRecords(_ trust: OrderVerifier, hasTrustChanged isNew: Bool, at now: WallTime) {
+        guard isNew || readers.values.contains(where: { $0.certificate.notAfter <= now }) else { return }
+        for (key, bytes) in heard {
+            readers[key] = OrderReaderRegistry.verifiedReader(bytes, under: key, trust, at: now)
+        }
+    }
+
+    /// Returns the readers that may read the orders of workload `name`. If `name` is nil, returns only those that may read everything.
+    func authorizedReaders(for name: WorkloadName?) -> [Reader] {
+        readers.values.filter { reader in
+            name.map(reader.certificate.coversWorkload)
+                ?? reader.certificate.contents.names.contains(.everything)
+        }
+    }
+
+    private static func verifiedReader(
+        _ bytes: [UInt8], under key: String, _ trust: OrderVerifier, at now: WallTime
+    )
+        -> Reader?
+    {
+        guard let (body, certificate) = trust.verifiedRecord(bytes, context: .orderReader, at: now),
+            certificate.kind == .issuer || certificate.kind == .placement,
+            key == OrderReaderRegistry.storeKey(for: certificate), let sealKey = X25519PublicKey(body)
+        else { return nil }
+        return Reader(key: sealKey, hint: sealKey.hint, certificate: certificate)
+    }
+}
+
+extension Certificate {
+    func coversWorkload(_ name: WorkloadName) -> Bool { contents.names.contains { $0.matches(name) } }
+
+    /// Returns a record for the domain's store: `body` signed by `key`, with this certificate attached.
+    func signedRecord(_ body: [UInt8], context: SignedBytes.SignatureContext, signedBy key: SigningKeyPair)
+        -> [UInt8]
+    {
+        let signed = SignedBytes(body: body, context: context, signedBy: key)
+        return CBOR.array([.bytes(signed.encoded()), .bytes(encoded)]).encoded()
+    }
+}
+
+extension OrderVerifier {
+    func trustsCertificate(_ certificate: Certificate, at now: WallTime) -> Bool {
+        certificate.trustDomain == bundle.trustDomain && now < certificate.notAfter
+            && !certificate.revocableKeyIDs.contains(where: revoked.contains)
+            && bundle.signingRoot(of: certificate) != nil
+    }
+
+    /// Returns a signed record's body and certificate, or nil unless it is signed by a key that the domain trusts.
+    func verifiedRecord(_ bytes: [UInt8], context: SignedBytes.SignatureContext, at now: WallTime)
+        -> (body: [UInt8], certificate: Certificate)?
+    {
+        guard let certificate = PlacementOrder.certificate(of: bytes),
+            trustsCertificate(certificate, at: now),
+            let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0),
+            let signed = try? SignedBytes(canonical: first),
+            signed.isValid(context: context, signedBy: certificate.signingKey)
+        else { return nil }
+        return (signed.body, certificate)
+    }
+}
+
+extension Limits {
+    /// The total size of reader records beyond which unverified ones aren't retained for later.
+    static let readerRecordsBytesMaximum = 1 << 20
+}

@@ -1,0 +1,86 @@
+// A host's record of the identity of one of its volumes. It is stored outside the volumes' directory, which may be on the disk
+// that is missing, and it survives `mesh rm`. The host reports all its records in its status.
+
+import Primitives
+
+package struct VolumeLineageRecord: Hashable, Sendable {
+    /// The reason why no program may start on the volume.
+    package struct StartBlocker: Hashable, Sendable {
+        package enum Reason: String, Sendable {
+            /// The volume's directory doesn't exist.
+            case missing
+            /// The directory has no identity marker, or the marker of another volume.
+            case foreign
+            /// The directory's marker is older than the host's record.
+            case older
+            /// The directory is empty, although it used to have entries.
+            case emptied
+            /// Another host has writes that the directory lacks.
+            case behind
+            /// A disk that was mounted inside the directory is missing.
+            case unmounted
+            /// The directory can't be examined.
+            case unreadable
+        }
+
+        package let reason: Reason
+        /// The host that has the data, or newer data. Empty if no such host is known.
+        package let host: String
+
+        package init(_ reason: Reason, host: String = "") {
+            self.reason = reason
+            self.host = host
+        }
+    }
+
+    /// The volume's identity and history, or nil if the record only stores a start blocker in `hold`.
+    package var lineage: VolumeLineage?
+    /// The point (version) in the directory's marker, or nil if it has no marker. A volume that is a single file never has one.
+    package var marked: VolumeVersion?
+    /// Whether the volume's directory has ever existed. The first launch creates it.
+    package var isMade = false
+    package var hadEntries = false
+    /// Whether an empty directory is normal for this volume, because its own program has emptied it before.
+    package var isSpool = false
+    /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
+    package var location = ""
+    /// The epoch up to which this data supersedes all other copies. Set when the data is explicitly adopted, restored or
+    /// accepted, and cleared once the volume is in use.
+    package var chosenOver: UInt64?
+    /// Whether the data in use was explicitly adopted, restored or accepted, rather than created here by `mesh apply`.
+    package var wasChosen: Bool = false
+    package var hold: StartBlocker?
+    /// The mount points inside the directory, each with a leading slash.
+    package var disks: [String] = []
+
+    package init() {}
+
+    /// The value of `chosenOver` if the data was restored from a backup, and otherwise nil. Restored data has the version number 0.
+    package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
+
+    package var item: CBOR {
+        let fields: [CBOR] = [
+            lineage?.item ?? .null, marked?.item ?? .null, .bool(isMade), .bool(hadEntries), .bool(isSpool),
+            .text(location), chosenOver.map { .unsigned($0) } ?? .null,
+            hold.map { .texts([$0.reason.rawValue, $0.host]) } ?? .null,
+        ]
+        if wasChosen { return .array(fields + [.texts(disks), .bool(true)]) }
+        return .array(fields + (disks.isEmpty ? [] : [.texts(disks)]))
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lineage record", atLeast: 8)
+        lineage = try fields.optionalValue(0, as: VolumeLineage.init)
+        marked = try fields.optionalValue(1, as: VolumeVersion.init)
+        isMade = fields.isTrue(2)
+        hadEntries = fields.isTrue(3)
+        isSpool = fields.isTrue(4)
+        location = try fields.text(5)
+        chosenOver = try? fields.unsigned(6, below: 1 << 62)
+        if fields.has(8) { disks = try fields.texts(8) }
+        wasChosen = fields.isTrue(9)
+        guard let pair = try? CBORFields(array: fields[7]) else { return }
+        hold = try StartBlocker(
+            StartBlocker.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
+    }
+}

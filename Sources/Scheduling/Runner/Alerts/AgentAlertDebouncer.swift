@@ -1,0 +1,32 @@
+// Debounces the problems that the agents report in files. Most raise an alert only after a delay, because they appear briefly
+// during any change. Does no I/O.
+
+import Placement
+import Primitives
+
+struct AgentAlertDebouncer {
+    private var since: [String: MonotonicTime] = [:]
+
+    private static func alertDelay(for kind: AlertCondition.Kind) -> MonotonicTime.Duration {
+        switch kind {
+        case .site, .severalHomes: .seconds(30)
+        case .waiting: .seconds(60)
+        case .copy, .takeover: VolumeCopyAlertDetector.lateDuration
+        default: .seconds(0)
+        }
+    }
+
+    /// Returns the reported problems that are already known or have lasted long enough.
+    ///
+    /// - Parameter known: the problems raised so far, which survive a restart of the runner.
+    mutating func persistentConditions(
+        _ reported: [AlertCondition], known: [AlertCondition], at now: MonotonicTime
+    ) -> [AlertCondition] {
+        since = Dictionary(reported.map { ($0.key, since[$0.key] ?? now) }) { first, _ in first }
+        let keys = Set(known.map(\.key))
+        return reported.filter { trouble in
+            keys.contains(trouble.key)
+                || now - (since[trouble.key] ?? now) >= AgentAlertDebouncer.alertDelay(for: trouble.kind)
+        }
+    }
+}

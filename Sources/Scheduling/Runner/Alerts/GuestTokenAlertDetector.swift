@@ -1,0 +1,55 @@
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// Detects guest tokens that expire soon, or with which guests can no longer start.
+struct GuestTokenAlertDetector {
+    private var found: [AlertCondition] = []
+    private var nextLook = MonotonicTime(nanoseconds: 0)
+    /// The IDs of the tokens that had a problem at the previous check.
+    private var suspects: Set<[UInt8]> = []
+
+    private static let interval: MonotonicTime.Duration = .seconds(5)
+
+    mutating func detectConditions(
+        onHost host: String, _ paths: MeshPaths, at now: MonotonicTime, bundle: () -> TrustBundle?
+    )
+        -> [AlertCondition]
+    {
+        guard now >= nextLook else { return found }
+        let started: MonotonicTime = .current()
+        // Scale the interval with the check's duration, so that thousands of tokens don't keep the runner busy.
+        defer { nextLook = now + max(Self.interval, (MonotonicTime.current() - started) * 1_000) }
+        guard
+            let bytes = FileBytes.read(
+                paths.sharedGuestTokensFile, limit: Limits.guestTokenStoreBytesMaximum),
+            let store = try? GuestTokenStore(canonical: bytes), let bundle = bundle(),
+            bundle.id == store.domain,
+            let hosts = FileBytes.read(paths.knownHostsFile).flatMap({ try? KnownHosts(canonical: $0) })?
+                .hosts
+        else {
+            found = []
+            return found
+        }
+        let policies: [SignedPolicy] = paths.policyFiles.compactMap {
+            FileBytes.read($0, limit: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
+        }
+        var review = GuestTokenHealthCheck(
+            bundle, hosts: Array(hosts.values), revoked: policies.revokedKeyIDs, at: .current())
+        let problems = store.tokens.compactMap { token in
+            review.mostUrgentProblem(of: token).map { (token, $0) }
+        }
+        // Report missing addresses only at the second check in a row, because a host that has just joined or started doesn't know
+        // all addresses yet.
+        found = problems.filter { $0.1 != .addressesGone || suspects.contains($0.0.terms.id) }.map {
+            token, problem in
+            AlertCondition(
+                .guestToken, token.shortID, on: host, "the token " + token.problemDescription(problem))
+        }
+        suspects = Set(problems.map(\.0.terms.id))
+        return found
+    }
+}

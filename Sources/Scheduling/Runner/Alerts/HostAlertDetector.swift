@@ -1,0 +1,168 @@
+// Tracks this host's alert conditions: those of its services, disk, memory, copies, backups, certificates and guest tokens.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct HostAlertDetector {
+    var services: ServiceAlertTracker
+    private let paths: MeshPaths
+    private var others: [AlertCondition]
+    private var copies = VolumeCopyAlertDetector()
+    private var guestTokens = GuestTokenAlertDetector()
+    private var reported = AgentAlertDebouncer()
+    private var memory = ResourcePressureMonitor()
+
+    /// Creates the tracker. `known` has the problems that the previous runner process had found.
+    init(_ paths: MeshPaths, known: [AlertCondition]) {
+        self.paths = paths
+        services = ServiceAlertTracker(known)
+        others = known.filter { !$0.kind.concernsService && $0.kind != .hostLost }
+    }
+
+    func allConditions(on host: String) -> [AlertCondition] { others + services.alertConditions(on: host) }
+
+    /// Checks the host, and returns the problems that have begun or been resolved since the last call.
+    mutating func detectChanges(
+        onHost host: String, _ placings: [PlacementContext], at now: MonotonicTime
+    ) -> [(trouble: AlertCondition, isOver: Bool)] {
+        var found =
+            diskAndMemoryConditions(host, at: now) + backupConditions(host, placings)
+            + certificateConditions(host, placings)
+        found += guestTokens.detectConditions(onHost: host, paths, at: now) {
+            try? placings[0].trust.loadCurrent().bundle
+        }
+        for placing in placings where placing.scope == .domain {
+            found += copies.detectConditions(
+                onHost: host, Array(placing.works.values), placing.facts, known: others, at: now)
+        }
+        found += placings.flatMap(\.facts.setbacks).compactMap { setback in
+            guard case .notUpdated = setback.cause else { return nil }
+            return AlertCondition(.update, "\(setback.workload)", on: host, "run mesh check for details")
+        }
+        let files: [String] =
+            [paths.siteTroublesFile]
+            + (placings.contains { $0.scope == .domain } ? [paths.domainTroublesFile] : [])
+        let (written, own) = (files.flatMap { readConditions(from: $0, host: host) }, Set(found.map(\.key)))
+        found += reported.persistentConditions(written, known: others, at: now).filter {
+            !own.contains($0.key)
+        }
+        // A problem that is already open keeps its original text, including the figures in it.
+        let former = others
+        let keys = Set(found.map(\.key))
+        others = found.map { trouble in former.first { $0.key == trouble.key } ?? trouble }
+        return others.filter { !former.contains($0) }.map { ($0, false) }
+            + former.filter { !keys.contains($0.key) }.map { ($0, true) }
+    }
+
+    private mutating func diskAndMemoryConditions(_ host: String, at now: MonotonicTime) -> [AlertCondition] {
+        var (found, reading) = ([AlertCondition](), ResourcePressureMonitor.Reading(of: paths))
+        // An open disk alert is resolved only once free space exceeds the reserve by a margin.
+        let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
+        if reading.diskFree < reading.diskReserve + margin {
+            let text =
+                "\(reading.diskFree >> 20) of \(reading.diskTotal >> 20) MiB are free on the disk of \(paths.state)"
+            found.append(AlertCondition(.disk, on: host, text))
+        }
+        reading.diskTotal = 0
+        memory.record(reading, at: now)
+        if memory.pressure?.isAcute == true {
+            let text =
+                "\(reading.memoryAvailable >> 20) of \(reading.memoryTotal >> 20) MiB of memory are available"
+            found.append(AlertCondition(.memory, on: host, text))
+        }
+        return found
+    }
+
+    /// Returns the problems of late or failed backups. The error message is omitted, because it may contain a repository's password.
+    private func backupConditions(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+        var (found, facts, now) = ([AlertCondition](), HostPlacer.LocalHostState?.none, WallTime.current())
+        for placing in placings {
+            for work in placing.works.values where placing.scope == .host || work.homeHost == host {
+                guard let settings = work.placement.data.backup, let order = placing.order(of: work.workload)
+                else { continue }
+                if facts == nil {
+                    var surveyed = HostPlacer.LocalHostState()
+                    VolumeUsageTimes.collectVolumeFacts(paths, into: &surveyed)
+                    facts = surveyed
+                }
+                guard let volume = work.volumes.first(where: { facts?.volumes.contains($0) == true }) else {
+                    continue
+                }
+                let state = facts?.details.volumeRecord(of: volume)?.backups ?? VolumeRecord.BackupStatus()
+                guard let text = state.problemDescription(settings, appliedAt: order.issuedAt, at: now) else {
+                    continue
+                }
+                found.append(AlertCondition(.backup, "\(work.workload)", on: host, text))
+            }
+        }
+        return found.sorted { $0.name < $1.name }
+    }
+
+    private func certificateConditions(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+        var (found, now) = ([AlertCondition](), WallTime.current())
+        guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
+        // Alert only if instances are assigned here, because a node that has just been started first renews its issuer certificate.
+        if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
+            placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
+        {
+            let text = "expires at \(issuer.notAfter.rfc3339) and was not renewed in time"
+            found.append(AlertCondition(.certificate, "host \(host)", on: host, text))
+        }
+        if let root = (try? placings[0].trust.loadCurrent())?.bundle.roots.map(\.notAfter).max(),
+            root < now + Limits.certificateWarningDuration
+        {
+            found.append(
+                AlertCondition(.certificate, "the domain's root", on: host, "expires at \(root.rfc3339)"))
+        }
+        return found
+    }
+
+    private func readConditions(from file: String, host: String) -> [AlertCondition] {
+        let bytes = FileBytes.read(file, limit: Limits.alertFileBytesMaximum, followsLink: false)
+        guard let bytes, let items = try? CBOR(canonical: bytes).asArray else { return [] }
+        return items.compactMap(AlertCondition.init).map {
+            AlertCondition($0.kind, $0.name, on: host, $0.text)
+        }
+    }
+}
+
+extension VolumeRecord.BackupStatus {
+    /// Describes why the backups are late or failing, or returns nil if they are on schedule.
+    func problemDescription(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
+        let last =
+            time == 0
+            ? "no backup exists yet" : "the last backup is from \(WallTime(seconds: Int64(time)).rfc3339)"
+        guard trouble.isEmpty else {
+            return "the \(isMade ? "restore test or cleanup" : "last attempt") failed; \(last)"
+        }
+        var schedule = settings.schedule
+        if !schedule.isSet { try? schedule.parseSetting("@daily") }
+        guard let since = scheduleBaseTime(at: now),
+            let due = time == 0
+                ? appliedAt : schedule.nextStartTime(after: since, zoneOffset: TimeZones.utcOffsetSeconds),
+            due + Limits.backupDelayMaximum < now
+        else { return nil }
+        return "a backup was due at \(due.rfc3339); \(last)"
+    }
+}
+
+extension ResourcePressureMonitor.Reading {
+    /// Measures memory and the disk of the state directory, which holds the images, logs and volumes.
+    init(of paths: MeshPaths) {
+        let usage = HostUsage(diskOf: paths.state)
+        self.init()
+        diskFree = usage.diskFree
+        diskTotal = usage.diskTotal
+        parseMemoryStats(meminfo: usage.memory, pressure: usage.stalls)
+    }
+}
+
+extension Limits {
+    /// How long after its scheduled time an unfinished backup is reported as late.
+    static let backupDelayMaximum = MonotonicTime.Duration.seconds(3_600)
+    static let certificateWarningDuration = MonotonicTime.Duration.seconds(14 * 86_400)
+}

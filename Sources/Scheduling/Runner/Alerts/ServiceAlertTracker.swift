@@ -1,0 +1,128 @@
+// Tracks the workloads of this host that are in a crash loop, have failed, or are unhealthy. Does no I/O.
+//
+// Theory of operation
+//
+//   A problem begins with an unrequested exit or a failed check. It is resolved once all instances have been healthy
+//   for a while: twice as long as the last run, if that run was short or not the first to fail.
+//   A crash loop therefore raises a single alert.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import Workloads
+
+struct ServiceAlertTracker {
+    private struct OpenServiceProblem {
+        var kind: AlertCondition.Kind
+        var text: String
+        /// How long the workload must stay healthy before its problem is resolved.
+        var calm = Limits.calmDuration
+        /// The spec version that failed. A different version must stay healthy for at most `Limits.calmDuration` to resolve the
+        /// problem.
+        var version: UInt64?
+        var wellSince: MonotonicTime?
+    }
+
+    private var watches: [WorkloadName: OpenServiceProblem] = [:]
+    /// When each workload last exited, within the last hour.
+    private var ends: [WorkloadName: MonotonicTime] = [:]
+
+    /// Creates the tracker. `known` has the problems that the previous runner process had found, which stay open until their
+    /// workloads have proved healthy.
+    init(_ known: [AlertCondition] = []) {
+        for trouble in known where trouble.kind.concernsService {
+            if let name = trouble.workload {
+                watches[name] = OpenServiceProblem(kind: trouble.kind, text: trouble.text)
+            }
+        }
+    }
+
+    func alertConditions(on host: String) -> [AlertCondition] {
+        watches.sorted { $0.key < $1.key }.map { AlertCondition($1.kind, "\($0)", on: host, $1.text) }
+    }
+
+    /// Records that an instance exited by itself, or was stopped as unhealthy.
+    ///
+    /// - Parameters:
+    ///   - entry: the instance's state before the exit.
+    ///   - how: a description of the exit, without the program's output.
+    mutating func recordExit(
+        _ entry: InstanceSupervisor.SupervisedInstance, _ end: LauncherExitResult, _ how: String,
+        at now: MonotonicTime
+    ) {
+        let isClean = end.isClean && entry.endsUnhealthy == nil
+        let restart = entry.spec.restart
+        let startsAgain =
+            restart == .always && !entry.spec.schedule.isSet
+            || restart == .onFailure && !isClean && entry.mayRetry(after: end, at: now)
+        guard startsAgain || !isClean && end != .unseen else { return }
+        var ran = MonotonicTime.Duration.seconds(0)
+        if case .running(_, let since) = entry.phase { ran = now - since }
+        recordProblem(
+            entry.endsUnhealthy != nil ? .unhealthy : startsAgain ? .restarting : .failed, entry, how, ran,
+            at: now)
+    }
+
+    /// Records that one program of a multi-program instance has exited and will be restarted.
+    mutating func recordProgramExit(
+        _ entry: InstanceSupervisor.SupervisedInstance, _ how: String, at now: MonotonicTime
+    ) {
+        recordProblem(
+            .restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
+        // Extend the required healthy time, because the program's restart backoff grows while its launcher keeps running.
+        if let calm = watches[entry.slot.workload]?.calm {
+            watches[entry.slot.workload]?.calm = calm + calm / 2
+        }
+    }
+
+    private mutating func recordProblem(
+        _ kind: AlertCondition.Kind, _ entry: InstanceSupervisor.SupervisedInstance, _ how: String,
+        _ ran: MonotonicTime.Duration,
+        at now: MonotonicTime
+    ) {
+        let name = entry.slot.workload
+        ends = ends.filter { now - $0.value < .seconds(3_600) }
+        let isRelapse = ends.updateValue(now, forKey: name) != nil
+        var watch = OpenServiceProblem(kind: kind, text: how, version: entry.placement.version)
+        if kind == .restarting, isRelapse || ran < .seconds(12) {
+            watch.calm = min(max(Limits.calmDuration, ran * 2), Limits.calmMaximum)
+        }
+        watches[name] = watch
+    }
+
+    mutating func updateHealth(_ supervisor: InstanceSupervisor, at now: MonotonicTime) {
+        var (ill, versions): (Set<WorkloadName>, [WorkloadName: UInt64]) = ([], [:])
+        for entry in supervisor.kept.values where entry.isWanted && !entry.isPredecessor {
+            let name = entry.slot.workload
+            let health = entry.overallHealth?.state
+            if health == .unhealthy, watches[name] == nil, !name.isMeshOwn {
+                watches[name] = OpenServiceProblem(
+                    kind: .unhealthy, text: "fails its health check", calm: Limits.calmDuration / 2)
+            }
+            guard watches[name] != nil else { continue }
+            versions[name] = entry.placement.version
+            if entry.isFailing || health == .unhealthy || health == .starting { ill.insert(name) }
+        }
+        for (name, var watch) in watches {
+            watch.wellSince = ill.contains(name) ? nil : watch.wellSince ?? now
+            let calm = versions[name] == watch.version ? watch.calm : min(watch.calm, Limits.calmDuration)
+            watches[name] = watch.wellSince.map { now - $0 >= calm } == true ? nil : watch
+        }
+    }
+}
+
+extension InstanceSupervisor.SupervisedInstance {
+    /// Whether the instance is waiting to be retried, or its last run failed and no later run has succeeded.
+    fileprivate var isFailing: Bool {
+        let hasFailed = lastEnd?.isClean == false
+        guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }
+        return due == nil ? hasFailed : failures > 0
+    }
+}
+
+extension Limits {
+    /// The usual and the maximum time for which a workload must stay healthy before its problem is resolved.
+    static let calmDuration = MonotonicTime.Duration.seconds(6)
+    static let calmMaximum = MonotonicTime.Duration.seconds(1_200)
+}

@@ -1,0 +1,59 @@
+// Detects alert conditions of volume copies: copies that the volume's home host fails to update, and volumes from another host
+// that this host has set aside. Does no I/O.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import Workloads
+
+struct VolumeCopyAlertDetector {
+    /// How long a copy must keep failing before an alert is raised. This is five rounds of copying, so a reboot of the host that
+    /// stores the copy raises no alert.
+    static let lateDuration = MonotonicTime.Duration.seconds(300)
+
+    private var failingSince: [WorkloadName: MonotonicTime] = [:]
+
+    /// Returns this host's current copy problems. The error message is omitted, because it may name a user's files.
+    ///
+    /// - Parameter known: the problems reported so far, which survive a restart of the runner.
+    mutating func detectConditions(
+        onHost host: String, _ works: [PlacedWorkloadList.PlacedWorkload], _ facts: HostPlacer.LocalHostState,
+        known: [AlertCondition],
+        at now: MonotonicTime
+    ) -> [AlertCondition] {
+        var found: [AlertCondition] = []
+        let before: [WorkloadName: MonotonicTime] = failingSince
+        failingSince = [:]
+        for work in works
+        where work.homeHost == host && (work.placement.data.copies > 1 || work.placement.data.takesOver) {
+            guard
+                work.volumes.contains(where: {
+                    facts.details.volumeRecord(of: $0)?.trouble.isEmpty == false
+                        || facts.details.lineages?[$0]?.hold != nil
+                })
+            else { continue }
+            let since: MonotonicTime = before[work.workload] ?? now
+            failingSince[work.workload] = since
+            let trouble = AlertCondition(
+                .copy, "\(work.workload)", on: host,
+                "the copy is not being updated; run mesh check for details")
+            if now - since >= VolumeCopyAlertDetector.lateDuration || known.contains(trouble) {
+                found.append(trouble)
+            }
+        }
+        for volume in facts.volumes {
+            // A set-aside name such as `shop/data@a-20261224-120300` contains the host that wrote the volume, or `here` outside
+            // of a domain.
+            let writer: String = volume.drop { $0 != "@" }.dropFirst().split(
+                separator: "-", omittingEmptySubsequences: false
+            ).dropLast(2).joined(separator: "-")
+            guard !["", "here", host].contains(writer) else { continue }
+            found.append(
+                AlertCondition(
+                    .setAside, volume, on: host,
+                    "the volume may have writes that its service lacks; clear this with mesh volume remove"))
+        }
+        return found.sorted { $0.name < $1.name }
+    }
+}

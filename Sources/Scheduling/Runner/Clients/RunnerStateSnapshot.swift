@@ -1,0 +1,41 @@
+// The snapshot of the runner's state that clients can watch for changes.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// The data from which the runner builds its responses, except durations, which change constantly.
+struct RunnerStateSnapshot: Equatable {
+    /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
+    /// values is cheap.
+    struct ScopeSnapshot: Equatable {
+        let orders: [String: [UInt8]]
+        let formerOrders: [String: [UInt8]]
+        let works: [WorkloadName: PlacedWorkloadList.PlacedWorkload]
+        @Boxed private(set) var ownStatus: HostStatus
+        let others: [HostPlacer.HostChangeToken]
+        let storedStatuses: [String: HostStatus]?
+        let earlierHosts: HostsNeedingPlainTextOrders
+        let isHeard: Bool
+        let awaitsKeys: Bool
+
+        init(_ placing: PlacementContext, at now: MonotonicTime) {
+            orders = placing.orders.mapValues(\.bytes)
+            formerOrders = placing.formerOrders
+            works = placing.works
+            ownStatus = placing.placer.hostStatus
+            others = placing.placer.hostChangeTokens(at: now)
+            storedStatuses = placing.store?.statuses
+            earlierHosts = placing.facts.earlier
+            isHeard = placing.isSynced(at: now)
+            awaitsKeys = placing.isAwaitingOrderKeys(at: now)
+        }
+    }
+
+    let instances: [ManagedWorkload]
+    let own: ScopeSnapshot
+    let domain: ScopeSnapshot?
+}

@@ -1,0 +1,50 @@
+// Links the workloads in the login session's runtime directory into the first runner's runtime directory, so that the workloads
+// of both find each other and share one node.
+//
+// Theory of operation
+//
+//   The session's node is stopped, and its directory is replaced by a symlink to the next node's directory, so that
+//   the session's sidecars find the new node. Their instances appear in the new directory as symlinks, which are
+//   removed when the instances exit.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+enum RuntimeDirectoryMigration {
+    static func migrate(from session: MeshPaths, to lasting: MeshPaths) throws(RunnerFailure) {
+        guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
+        try makePrivateDirectory(lasting.nodeDirectory)
+        try makePrivateDirectory(lasting.instancesDirectory)
+        // Retry, because a sidecar that loses its node starts another within 100 ms, which may recreate the directory.
+        for _ in 0..<50 where isDirectory(session.nodeDirectory) {
+            stopNode(session)
+            if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {
+                try mappingFileErrorToRunnerFailure(FileBytes.replace(lasting.issuerRightsFile, with: rights))
+            }
+            let former = session.nodeDirectory + ".former"
+            rename(session.nodeDirectory, former)
+            symlink(lasting.nodeDirectory, session.nodeDirectory)
+            _ = try? removeTree(former)
+        }
+        for name in FileBytes.entryNames(inDirectory: session.instancesDirectory) {
+            symlink("\(session.instancesDirectory)/\(name)", "\(lasting.instancesDirectory)/\(name)")
+        }
+    }
+
+    private static func isDirectory(_ path: String) -> Bool {
+        var status = stat()
+        return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+    }
+
+    private static func stopNode(_ paths: MeshPaths) {
+        guard let node = RunnerSocket.listeningProcess(at: paths.topicsSocket), node > 1 else { return }
+        kill(node, SIGTERM)
+        for _ in 0..<Limits.nodeEndMilliseconds where RunnerSocket.isListening(at: paths.topicsSocket) {
+            usleep(1_000)
+        }
+    }
+}

@@ -1,0 +1,53 @@
+// Loads the trust bundle and the revocations against which orders are verified. This host's node has verified and stored both.
+
+import CLinuxShims
+import Glibc
+import Identity
+import Orders
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+struct CachedTrustFiles {
+    private let paths: MeshPaths
+    private var stamp: [FileChangeStamp] = []
+    private var trust: OrderVerifier?
+
+    init(_ paths: MeshPaths) { self.paths = paths }
+
+    /// Returns the current trust bundle and revocations, rereading the files if they have changed.
+    mutating func loadCurrent() throws(RunnerFailure) -> OrderVerifier {
+        let paths = paths.withCurrentDomain
+        let found = ([paths.trustBundleFile] + paths.policyFiles).map(FileChangeStamp.init)
+        if found == stamp, let trust { return trust }
+        guard
+            let file = FileBytes.read(
+                paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum + 1, followsLink: false),
+            let bundle = try? TrustBundle(canonical: file)
+        else {
+            throw RunnerFailure("cannot read \(paths.trustBundleFile)", fix: "restore it from a backup")
+        }
+        let policies = paths.policyFiles.compactMap { path in
+            FileBytes.read(path, limit: Limits.policyBytesMaximum, followsLink: false).flatMap {
+                try? SignedPolicy(canonical: $0)
+            }
+        }
+        let next = OrderVerifier(bundle: bundle, revoked: policies.revokedKeyIDs)
+        stamp = found
+        trust = next
+        return next
+    }
+}
+
+extension MeshPaths {
+    /// These paths with the domain directory resolved again, because a system-wide node may be installed or removed while a
+    /// runner is running.
+    var withCurrentDomain: MeshPaths {
+        var paths = self
+        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
+            paths.domain = MeshPaths.systemDomain
+        }
+        return paths
+    }
+}

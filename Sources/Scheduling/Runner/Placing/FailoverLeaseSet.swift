@@ -1,0 +1,169 @@
+// This host's state for the leases of all services with `takeover` (automatic failover): the on-disk records and the message queues.
+//
+// Lease messages are sent on the heartbeat channel, where hosts of earlier releases ignore them.
+
+import Glibc
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct FailoverLeaseSet {
+    /// The tag that identifies a lease message. It is the message's first field, where a heartbeat has the host name.
+    private static let tag = CBOR.unsigned(80)
+
+    private let paths: MeshPaths
+    private let run = UInt64.random(in: 0 ... .max)
+    private(set) var all: [WorkloadName: FailoverLease] = [:]
+    /// The leases that each workload needs in order to run: those of all services with which it shares volumes.
+    private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
+    /// Whether orders have changed since the leases were last renewed.
+    var isOutdated = false
+    /// The volumes whose use is blocked on this host. This host doesn't take part in their leases, so that another host takes over.
+    var heldVolumes: Set<String> = []
+    /// When to try again after a record couldn't be written.
+    private var savesAt = MonotonicTime(nanoseconds: 0)
+    private var outbox: [CBOR] = []
+    fileprivate var inbox: [(name: WorkloadName, message: LeaseMessage)] = []
+
+    init(_ paths: MeshPaths) { self.paths = paths }
+
+    var hasInbox: Bool { !inbox.isEmpty }
+
+    var nextDeadline: MonotonicTime? { all.values.map { max($0.nextDeadline, savesAt) }.min() }
+
+    /// Returns the time until which a workload may run on this host, or nil if one of its leases isn't held.
+    func leaseDeadline(of name: WorkloadName) -> MonotonicTime? {
+        let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
+        return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
+    }
+
+    mutating func updateLeases(
+        _ works: [WorkloadName: PlacedWorkloadList.PlacedWorkload], host: String, at now: MonotonicTime
+    ) {
+        all = all.filter { works[$0.key]?.placement.data.lease != nil }
+        needed = [:]
+        for (name, work) in works {
+            guard let origin = work.placement.data.lease else { continue }
+            if all[name]?.record.origin != origin {
+                let bytes = FileBytes.read(recordPath(name), limit: 1 << 16, followsLink: false) ?? []
+                let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
+                    $0.origin == origin ? $0 : nil
+                }
+                all[name] = FailoverLease(stored ?? LeaseRecord(origin), host: host, run: run, at: now)
+            }
+            var rest = [work]
+            while let member = rest.popLast() {
+                guard needed[member.workload, default: []].insert(name).inserted else { continue }
+                rest += works.values.filter { $0.volumes.contains(where: member.volumes.contains) }
+                if member.homeHost == host, !heldVolumes.isDisjoint(with: member.volumes) { all[name] = nil }
+            }
+        }
+    }
+
+    /// Advances a lease. The step is discarded if its record can't be written.
+    fileprivate mutating func advanceLease(
+        _ name: WorkloadName, _ facts: FailoverLease.HostConditions, _ message: LeaseMessage?,
+        at now: MonotonicTime
+    ) throws(RunnerFailure) {
+        guard var lease = all[name] else { return }
+        var facts = facts
+        facts.mayChangeVoters = now >= savesAt + Limits.savingDuration
+        let messages = message.map { lease.receive($0, facts, at: now) } ?? lease.runTimers(facts, at: now)
+        if lease.record != all[name]?.record {
+            guard now >= savesAt else { return }
+            let former = savesAt
+            savesAt = now + Limits.leaseRenewalInterval / 2
+            try makePrivateDirectory(paths.leasesDirectory)
+            try mappingFileErrorToRunnerFailure(
+                FileBytes.replace(recordPath(name), with: lease.record.item.encoded()))
+            savesAt = former
+        }
+        all[name] = lease
+        outbox += messages.map { .array([.text(name.namespace), .text(name.name), $0.item]) }
+    }
+
+    fileprivate mutating func takeEncodedOutgoingMessages() -> [UInt8]? {
+        defer { outbox = [] }
+        return outbox.isEmpty ? nil : CBOR.array([FailoverLeaseSet.tag, .array(outbox)]).encoded()
+    }
+
+    /// Queues the lease messages received on the heartbeat channel.
+    mutating func enqueueReceivedMessages(_ fields: CBORFields) {
+        guard fields[0] == FailoverLeaseSet.tag else { return }
+        for item in fields[1]?.asArray ?? [] {
+            guard let row = try? CBORFields(array: item), let name = try? row.workloadName(0),
+                all[name] != nil,
+                let message = try? LeaseMessage(row.item(2))
+            else { continue }
+            inbox.append((name, message))
+        }
+    }
+
+    private func recordPath(_ name: WorkloadName) -> String {
+        "\(paths.leasesDirectory)/\(name.namespace).\(name.name)"
+    }
+}
+
+extension PlacementContext {
+    /// Answers the other hosts, and renews this host's leases.
+    ///
+    /// - Parameter running: the workloads that have a process here.
+    func renewLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
+        let steps: [(name: WorkloadName, message: LeaseMessage?)] =
+            leases.inbox.map { ($0.name, $0.message) }
+            + leases.all.filter { $0.value.nextDeadline <= now || leases.isOutdated }.map { ($0.key, nil) }
+        leases.inbox = []
+        for (name, message) in steps {
+            guard var facts = leaseConditions(for: name, at: now) else { continue }
+            facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
+            do throws(RunnerFailure) { try leases.advanceLease(name, facts, message, at: now) } catch {
+                log("this host cannot vote on which host may run \(name): \(error)")
+            }
+        }
+        if let messages = leases.takeEncodedOutgoingMessages(), store?.isConnected == true {
+            store?.enqueueMessage(messages)
+        }
+        let statuses = leases.all.mapValues(\.status)
+        guard statuses != facts.details.leases || leases.isOutdated else { return }
+        (facts.details.leases, facts.leased, isOutdated) = (statuses, Set(leases.needed.keys), true)
+    }
+
+    private func leaseConditions(for name: WorkloadName, at now: MonotonicTime) -> FailoverLease
+        .HostConditions?
+    {
+        guard let placement = works[name]?.placement, let record = leases.all[name]?.record else {
+            return nil
+        }
+        var facts = FailoverLease.HostConditions(
+            term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
+        let others = placer.otherHostStatuses
+        facts.witnesses = Set(
+            others.filter { other in
+                seals.invitations[other.host]?.contains { $0.matches(name) } == false
+                    || !placement.conditions.allSatisfy(other.meets)
+            }.map(\.host))
+        for other in others where placer.isAlive(other.host, at: now) {
+            facts.living.insert(other.host)
+            if let stored = other.details.leases[name]?.record, stored.origin == record.origin,
+                stored.voters.term == facts.term
+            {
+                facts.ready.insert(other.host)
+            }
+        }
+        for voter in record.voters.hosts where voter != host {
+            if let status = others.first(where: { $0.host == voter }) {
+                // If the first home host runs an earlier release, it never votes, so treat it as powered off. This is safe
+                // because the placer waits until that host's programs have exited.
+                if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
+            } else if case .host(_, PlacementOrder.removedDuty, _)? =
+                orders[PlacementOrder.storeKey(ofHost: voter)]?.order.subject
+            {
+                facts.off.insert(voter)
+            }
+        }
+        return facts
+    }
+}

@@ -1,0 +1,77 @@
+// The runner's connection to `StoreRelay`, through which it writes to the domain's store.
+
+import Glibc
+import Identity
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class StoreRelayConnection {
+    private let paths: MeshPaths
+    private let poller: EventPoller
+    private let log: (String) -> Void
+    /// The connection's token in the poller, or nil while no relay is connected.
+    private(set) var token: UInt64?
+    /// Whether updates are waiting for space in the socket's buffer.
+    private(set) var isBacklogged = false
+    private var storeClock: StoreClockSkewDetector
+    private var nodeNotice = NodeZoneNotifier()
+
+    init(paths: MeshPaths, poller: EventPoller, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.poller = poller
+        self.log = log
+        storeClock = StoreClockSkewDetector(paths)
+    }
+
+    func attach(_ token: UInt64) { self.token = token }
+
+    func detach() { token = nil }
+
+    /// Sends the pending updates to the relay.
+    func sendPendingWrites(_ placing: PlacementContext, at now: MonotonicTime) {
+        guard let token, case .client(let client)? = poller.sources[token] else { return }
+        if placing.isSynced(at: now) { nodeNotice.sendZone(placing.zone, paths) }
+        // While the relay's socket is full, updates stay queued in the runner, where newer ones replace them.
+        isBacklogged = placing.store?.hasUpdates == true && !client.isWritable
+        guard !isBacklogged else { return }
+        let updates = placing.takeEncryptedStoreWrites()
+        if updates.contains(where: { !DomainStoreState.isMessageKey($0.key) }) {
+            storeClock.noteWrite(at: WallTime.current())
+        }
+        // Disconnecting makes a stalled relay exit, and its successor resynchronizes.
+        if !client.send(
+            updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
+        {
+            shutdown(client.socket, Int32(SHUT_RDWR))
+        }
+    }
+
+    /// Schedules the store replica's data for deletion if it was written with a clock that was ahead; see
+    /// `StoreClockSkewDetector`. Returns true if the replica must now be restarted.
+    func scheduleResetIfClockWasAhead(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
+        guard !storeClock.startsEmpty, storeClock.isLastWriteInFuture(at: WallTime.current()),
+            let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval
+        else { return false }
+        log(
+            "the clock was ahead when this host wrote to the hosts' shared state; resynchronizing"
+        )
+        storeClock.startsEmpty = true
+        return true
+    }
+
+    func prepareStoreStart() throws(RunnerFailure) {
+        if storeClock.startsEmpty {
+            let directory: String = paths.stateDataDirectory(WorkloadName.domainStore)
+            for name in FileBytes.entryNames(inDirectory: directory) {
+                do { _ = try removeTree("\(directory)/\(name)") } catch {
+                    throw RunnerFailure("\(error)", fix: "remove \(directory)")
+                }
+            }
+            storeClock.reset()
+        }
+        storeClock.noteWrite(at: WallTime.current())
+    }
+}

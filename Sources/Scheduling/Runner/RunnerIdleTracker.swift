@@ -1,0 +1,125 @@
+// Tracks whether anything has changed, so that the runner can skip the reconcile pass when heartbeats wake it, which happens
+// every second in a domain.
+
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+final class RunnerIdleTracker {
+    private let paths: MeshPaths
+    private let poller: EventPoller
+    private let log: (String) -> Void
+    /// Whether heartbeats can be handled without a reconcile pass.
+    private(set) var isQuiescent = false
+    /// Whether anything but a plain heartbeat has arrived since the last pass.
+    private(set) var hasEvent = true
+    private var changedAt = MonotonicTime(nanoseconds: 0)
+    private var reconciledAt = MonotonicTime(nanoseconds: 0)
+    /// The files through which other processes notify the runner, as of the last pass.
+    private var watchedPaths: [String] = []
+    private var stamps: [FileChangeStamp] = []
+    /// The wall clock minus the monotonic clock, in milliseconds.
+    private var clockLead: Int64 = 0
+    private var comparesAt = MonotonicTime(nanoseconds: 0)
+    /// The notifier for changes of the watched files, created when the runner first becomes idle. If the kernel can't report
+    /// changes, the files are compared about once per heartbeat.
+    private var signal: FileChangeWatcher?
+    /// Whether `stamps` are valid until the next change notification.
+    private var areStampsCurrent = false
+    private var heldHosts: [String] = []
+
+    init(paths: MeshPaths, poller: EventPoller, log: @escaping (String) -> Void) {
+        self.paths = paths
+        self.poller = poller
+        self.log = log
+    }
+
+    func recordEvent() { hasEvent = true }
+
+    func recordChange(at now: MonotonicTime) { (isQuiescent, changedAt) = (false, now) }
+
+    /// Leaves the quiescent state if a file or the clock has changed.
+    private func checkForChanges(at now: MonotonicTime) {
+        let lead: Int64 = WallTime.current().milliseconds - Int64(now.nanoseconds / 1_000_000)
+        if abs(lead - clockLead) > 1_000 { recordChange(at: now) }
+        clockLead = lead
+        guard !areStampsCurrent, comparesAt <= now else { return }
+        comparesAt = now + Limits.heartbeatInterval * 3 / 4
+        areStampsCurrent = signal?.watch(watchedPaths) == true
+        let found: [FileChangeStamp] = watchedPaths.map(FileChangeStamp.init)
+        if found != stamps { recordChange(at: now) }
+        stamps = found
+    }
+
+    /// Handles a change in a watched file's directory.
+    func handleFileChange() {
+        signal?.discardPendingEvents()
+        areStampsCurrent = false
+    }
+
+    /// Returns whether the runner only has to send a heartbeat.
+    ///
+    /// - Parameter due: the runner's earliest timer.
+    func canSkipReconcile(_ placing: PlacementContext, before due: MonotonicTime?, at now: MonotonicTime)
+        -> Bool
+    {
+        checkForChanges(at: now)
+        // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
+        let isTooSoon: Bool =
+            now < reconciledAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
+        guard isQuiescent || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
+            !placing.reports.hasInbox
+        else { return false }
+        return MonotonicTime?.earlier(due, placing.nextDeadline).map({ now < $0 }) != false
+    }
+
+    /// Recomputes the state after a reconcile pass.
+    func updateAfterReconcile(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?, isBusy: Bool,
+        at now: MonotonicTime
+    ) {
+        (hasEvent, reconciledAt) = (false, now)
+        guard let placing else { return recordChange(at: now) }
+        if case let held = placing.placer.hostsWithDeferredFailover, held != heldHosts {
+            if heldHosts.isEmpty {
+                log(
+                    "many hosts became unreachable at once; rescheduling their workloads gradually: "
+                        + held.joined(separator: ", ")
+                )
+            }
+            heldHosts = held
+        }
+        let isStarting: Bool = supervisor.kept.values.contains { entry in
+            entry.phase.process.map { !supervisor.lasting.contains($0) } ?? false
+        }
+        let lastChange = max(changedAt, own.changedAt, placing.changedAt, placing.placer.hostsChangedAt)
+        let wasQuiescent: Bool = isQuiescent
+        isQuiescent =
+            now - lastChange >= Limits.quiescenceDelay && !isStarting && placing.isSynced(at: now)
+            && !placing.probe.isPressureRising && !isBusy
+        guard isQuiescent, !wasQuiescent else { return }
+        let paths: MeshPaths = self.paths.withCurrentDomain
+        let keys: [String] = Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted()
+        let watched: [String] =
+            [
+                paths.trustBundleFile, paths.policyFile, paths.issuerCertificateFile, paths.replacedFile,
+                paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
+            ] + keys + VolumeUsageTimes.watchedPaths(paths)
+        guard watched != watchedPaths else { return }
+        // Force another reconcile pass, to pick up changes made before these stamps were taken.
+        (watchedPaths, stamps, hasEvent) = (watched, watched.map(FileChangeStamp.init), true)
+        placing.probe.forceMeasurement(at: now)
+        areStampsCurrent = false
+        guard self.signal == nil, let signal = FileChangeWatcher() else { return }
+        self.signal = signal
+        poller.watch(signal.descriptor, as: .files)
+    }
+}
+
+extension Limits {
+    /// How long nothing must change before the runner counts as idle, and skips reconcile passes for heartbeats.
+    static let quiescenceDelay = MonotonicTime.Duration.seconds(10)
+}
