@@ -16,7 +16,7 @@ import Workloads
 package enum MeshProcess {
     /// Runs the command that the arguments name, and exits the process.
     package static func run() -> Never {
-        Notices.deliver(to: StandardError.write, during: dispatch)
+        UserNotices.withReceiver(StandardError.write, during: dispatch)
     }
 
     private static func dispatch() -> Never {
@@ -30,13 +30,13 @@ package enum MeshProcess {
         if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }
-        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageHost.subcommand {
+        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageServerWorkload.subcommand {
             BlobServer.run(CommandLine.arguments[2])
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) { AlertDelivery.run() }
         if CommandLine.arguments.dropFirst().first == CDIContainerEdits.subcommand {
-            DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
+            CDIDeviceCatalog.printEditsAndExit(Array(CommandLine.arguments.dropFirst(2)))
         }
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))

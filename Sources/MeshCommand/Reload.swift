@@ -76,7 +76,7 @@ struct Reload: Command {
     /// but not the workload's name.
     private func instances() throws -> [Instance] {
         let paths = options.directories.paths
-        guard workload.hasPrefix("/") else { return try Instance.named(workload, in: paths) }
+        guard workload.hasPrefix("/") else { return try Instance.instances(matching: workload, in: paths) }
         let real = realpath(workload, nil)
         defer { free(real) }
         let path = real.map { String(cString: $0) } ?? workload
@@ -96,7 +96,7 @@ struct Reload: Command {
             throw CommandError(
                 "\(instance.workload) is managed by mesh apply",
                 fix:
-                    "use mesh apply \(WorkloadSpec.stored(name, in: options.directories.paths)?.source ?? "FILE")"
+                    "use mesh apply \(WorkloadSpec.storedSpec(of: name, in: options.directories.paths)?.source ?? "FILE")"
             )
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)

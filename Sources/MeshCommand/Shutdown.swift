@@ -17,7 +17,7 @@ struct Shutdown: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let instances = try Instance.named(workload, in: options.directories.paths)
+        let instances = try Instance.instances(matching: workload, in: options.directories.paths)
         let results = AdminClient.send(instances.map { ($0.socket, .post("/shutdown")) })
         var outcomes = InstanceOutcomes(json: options.json)
         for (instance, result) in zip(instances, results) {

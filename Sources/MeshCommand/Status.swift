@@ -30,7 +30,8 @@ struct Status: Command {
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let guests: [GuestInstance] =
-            hosts.value.isWholeDomain ? workload.map { GuestInstance.named($0, in: paths) } ?? [] : []
+            hosts.value.isWholeDomain
+            ? workload.map { GuestInstance.instances(matching: $0, in: paths) } ?? [] : []
         let guestText: String =
             guests.table + guests.runsInGuestMessage("for its calls and peers, run mesh status")
         var answer: CommandOutput
@@ -53,7 +54,9 @@ struct Status: Command {
 
     private func localStatus(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput {
         let instances =
-            try workload.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
+            try workload.map { (name) throws(CommandError) in
+                try Instance.instances(matching: name, in: paths)
+            }
             ?? Instance.all(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
         let host = HostMetrics(paths)
@@ -76,7 +79,9 @@ struct Status: Command {
 
     /// Returns the status from other hosts, or nil if this host should answer instead.
     private func remoteStatus(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
-        guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
+        guard
+            hosts.host != nil
+                || workload.map({ (try? Instance.instances(matching: $0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainView(hosts.value, paths, about: workload)
         let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: workload)).filter {

@@ -103,7 +103,9 @@ struct Whois: Command {
 
     /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
     private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
-        guard let number = instances.lazy.compactMap({ $0.meshAddress(address) }).first else { return [] }
+        guard let number = instances.lazy.compactMap({ $0.meshIPv4Address(for: address) }).first else {
+            return []
+        }
         return (VirtualAddressDirectory(options.directories.paths)?.owners(of: number) ?? []).compactMap {
             holder in
             holder.label.map { label in
@@ -124,7 +126,9 @@ struct Whois: Command {
                 Table.sanitized(
                     "flow \(flow.id.prefix(16)) is \(flow.endDescription("src")) -> \(flow.endDescription("dst")), \(flow.verdict), "
                         + "\(flow.json["direction"].text ?? "?") of \(instance.workload) (\(instance.label))"),
-                flow.json.adding(["workload": .text(instance.workload), "instance": .text(instance.id)])
+                flow.json.addingMembers([
+                    "workload": .text(instance.workload), "instance": .text(instance.id),
+                ])
             )
         }
     }
@@ -143,7 +147,7 @@ struct Whois: Command {
                 + "\(file.workload)"
             last[file.instance + flow.id] = (
                 Table.sanitized(told),
-                flow.json.adding(["workload": .text(file.workload), "instance": .text(file.instance)])
+                flow.json.addingMembers(["workload": .text(file.workload), "instance": .text(file.instance)])
             )
         }
         return last.sorted { $0.key < $1.key }.map(\.value)

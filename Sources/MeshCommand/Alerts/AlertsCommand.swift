@@ -30,8 +30,8 @@ struct AlertsShow: Command {
         let hosts = try runner.flatMap { try DomainHosts($0) }
         let alerts = try StoredAlerts(options.directories.paths)
         let troubles = runner == nil ? [] : alerts.status.troubles
-        let problem = HostMembership.problem(options.directories.paths)
-        let findings = alerts.findings(hosts, isRunning: runner != nil)
+        let problem = HostMembership.membershipProblem(options.directories.paths)
+        let findings = alerts.deliveryFindings(hosts, isRunning: runner != nil)
         let exitCode: Int32 = troubles.isEmpty && !findings.contains { $0.state == .bad } ? 0 : 1
         let waiting = alerts.settings.receivers.map { receiver in
             (receiver, alerts.status.ledger.incidents.reduce(0) { $0 + $1.pendingMessageCount(to: receiver) })
@@ -48,9 +48,9 @@ struct AlertsShow: Command {
                 "troubles": .list(troubles.map(\.json)), "receivers": .list(receivers),
                 "senders": .list(alerts.status.senders.map { .text($0) }),
             ])
-            return CommandOutput(text: "\(json)\n", exitCode: exitCode).failing(by: problem)
+            return CommandOutput(text: "\(json)\n", exitCode: exitCode).markedFailed(by: problem)
         }
-        if let problem { return CommandOutput(text: "").failing(by: problem) }
+        if let problem { return CommandOutput(text: "").markedFailed(by: problem) }
         var lines = troubles.isEmpty ? ["No problems found."] : troubles.map(\.line)
         lines += Set(troubles.map(\.kind.runbook)).sorted().map { "Runbook: \($0)" }
         if StoredAlerts.lacksManagerRights(hosts) {
@@ -80,7 +80,7 @@ struct AlertsTest: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let receivers = try StoredAlerts(paths).settings.receivers
-        let host = ImageHost.name(paths)
+        let host = ImageServerWorkload.name(paths)
         guard !receivers.isEmpty else {
             throw CommandError(
                 "no alert receivers are configured on this host",

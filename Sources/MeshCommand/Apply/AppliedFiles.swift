@@ -227,7 +227,7 @@ struct AppliedFiles {
     /// Returns whether the file is a mesh workload config. Such a file starts with the key `mesh`, and is not another kind of
     /// config, such as a node's.
     private static func isWorkloadConfig(_ bytes: [UInt8]) -> Bool {
-        guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
+        guard let text = try? TextFileNormalizer.convertToUTF8(bytes) else { return false }
         let first = String(decoding: text, as: UTF8.self).lines.first {
             $0.contains { !$0.isWhitespace } && !$0.hasPrefix("#") && !$0.hasPrefix("---")
         }
@@ -279,7 +279,8 @@ struct AppliedFiles {
     ) throws(CommandError) {
         // If the command is wrapped in `hold --`, which supervises a program that daemonizes, check the wrapped program.
         let program = words.count > 3 && words[1...2] == ["hold", "--"] ? words[3] : words[0]
-        guard let searchPath, ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil
+        guard let searchPath,
+            ProgramSearch.findExecutable(program, directory: directory, searchPath: searchPath) == nil
         else { return }
         throw CommandError(
             "\(workload.spec.source): the program \(program) was not found"

@@ -67,7 +67,7 @@ final class ProjectApplier: ProjectSource {
         let files: AppliedFiles = project.files
         try files.rejectSymlinkEscapes(paths)
         try files.compose?.validate()
-        if case let problems = ReservedNamespace.problems(of: files.workloads),
+        if case let problems = ReservedNamespace.namespaceViolations(in: files.workloads),
             let file = problems.first?.file
         {
             throw ConfigurationFailure(file: file, problems: problems)
@@ -143,7 +143,7 @@ final class ProjectApplier: ProjectSource {
             .flatMap(\.anonymousVolumes)
         var executor: PlanExecutor = request.executor()
         try executor.run(.discard(renewed.sorted(), data, request.lifecycle))
-        Notices.send(executor.output(json: false).warning)
+        UserNotices.send(executor.output(json: false).warning)
     }
 
     private func options(for chosen: Set<WorkloadName>) throws -> ApplyOptions {
@@ -254,7 +254,7 @@ final class ProjectApplier: ProjectSource {
                 ?? [])
         lines +=
             HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPortWarnings())
-        lines += TakeoverReport.notes(on: workloads.map(\.spec), paths)
+        lines += TakeoverReport.planNotes(for: workloads.map(\.spec), paths)
         lines += MovedBinds.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" } + applied.warnings
 
         var answer: CommandOutput = outcomes.output(json: request.isJSON)
@@ -284,7 +284,9 @@ final class ProjectApplier: ProjectSource {
     private func addForecast(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
-        guard !names.isEmpty, let summary = try? HostLossReport(paths).summary(of: names) else { return }
+        guard !names.isEmpty, let summary = try? HostLossReport(paths).worstOutcomeSummary(of: names) else {
+            return
+        }
         if isShown {
             answer.text += Table.sanitized(summary.text) + "\n"
         } else if !summary.isWell {

@@ -38,7 +38,7 @@ struct BundleContent {
 
     func manifest(at now: Int) -> String {
         var table = Table(["FILE", ">BYTES"])
-        for file in files { table.add([file.name, "\(file.text.utf8.count)"]) }
+        for file in files { table.addRow([file.name, "\(file.text.utf8.count)"]) }
         return
             "mesh bundle of \(WallTime.rfc3339(seconds: now)), mesh \(MeshRelease.version)\n\(redacted) values "
             + "that look like secrets were redacted; no key was read.\n\n" + table.text
@@ -55,7 +55,7 @@ struct BundleContent {
             case .success(let answer):
                 var text = answer.text
                 if name == "config" {
-                    let (clean, count) = Redaction.apply(configuration: text)
+                    let (clean, count) = Redaction.redactConfiguration(text)
                     text = clean
                     redacted += count
                 }
@@ -89,7 +89,7 @@ struct BundleContent {
     }
 
     private mutating func add(_ name: String, _ text: String) {
-        let (clean, count) = Redaction.apply(text)
+        let (clean, count) = Redaction.redactText(text)
         redacted += count
         files.append((name, clean))
     }

@@ -35,7 +35,7 @@ struct Check: Command {
         findings += ReachabilityChecks.findings(paths)
         findings += ClosedPorts.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
-        findings += OperatingHosts.findings(paths)
+        findings += OperatorRoleChecks.findings(paths)
         findings += GuestTokenChecks.findings(paths)
         findings += OrderEncryptionChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
@@ -58,7 +58,8 @@ struct Check: Command {
             }
             for (host, files) in found {
                 findings.append(.note("own files", files.warning(on: host), fix: files.advice))
-                report.note(ownFiles: files.directory, of: files.workload, on: host, fix: files.advice)
+                report.warnOfContainerFiles(
+                    in: files.directory, of: files.workload, on: host, fix: files.advice)
             }
             forecast = report.rows
         } catch {
@@ -91,7 +92,7 @@ struct Check: Command {
         var table = Table(["", "", ""])
         for finding in findings {
             let fix = finding.fix.isEmpty ? "" : "; \(finding.fix)"
-            table.add([finding.state.rawValue, finding.subject, finding.text + fix])
+            table.addRow([finding.state.rawValue, finding.subject, finding.text + fix])
         }
         // Drop the header, which is only a newline because the columns have no titles.
         return String(table.text.dropFirst())

@@ -17,7 +17,7 @@ enum ClockChecks {
 
     static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [Finding] {
         let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
-        return findings(hosts, certifiedAt: issuer?.notBefore, at: KeyFiles.now())
+        return findings(hosts, certifiedAt: issuer?.notBefore, at: KeyFiles.nowInWholeSeconds())
     }
 
     /// - Parameter certifiedAt: the start of the validity of this host's certificate. Before that time, the node can't talk to

@@ -131,7 +131,7 @@ enum DirectoryChecks {
             guard let end = ends.min(), end > now else {
                 return .bad(
                     "trust", "a root or the issuer of \(domain) has expired",
-                    fix: HostMembership.problem(paths)?.fix
+                    fix: HostMembership.membershipProblem(paths)?.fix
                         ?? "see mesh trust show, and request a new certificate")
             }
             if let issuer = files.issuer {

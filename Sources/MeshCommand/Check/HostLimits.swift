@@ -26,7 +26,7 @@ struct HostLimits {
     /// Runs `mesh-launch --limits` and parses its output. Returns nil if the program is missing or fails.
     static func probe() -> HostLimits? {
         guard let launcher = ProgramSearch.findMeshProgram("mesh-launch"),
-            let run = try? ToolRun.run([launcher, "--limits"]), run.status == 0
+            let run = try? ExternalToolRun.run([launcher, "--limits"]), run.status == 0
         else { return nil }
         return HostLimits(parsing: String(decoding: run.output, as: UTF8.self))
     }

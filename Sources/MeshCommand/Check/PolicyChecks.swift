@@ -11,7 +11,7 @@ import Workloads
 enum PolicyChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
         do throws(CommandError) {
-            let held = try StoredPolicies.all(paths)
+            let held = try StoredPolicies.allPolicies(paths)
             let instances = try Instance.all(in: paths)
             let standing = held.validPolicies
             let own =

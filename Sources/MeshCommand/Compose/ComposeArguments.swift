@@ -28,7 +28,8 @@ struct ComposeArguments {
             throw CommandError("compose \(word) isn't supported", fix: fix)
         }
         guard let verb = ComposeSubcommand(rawValue: word) else {
-            let near: String? = Spelling.nearest(to: word, among: ComposeSubcommand.allCases.map(\.rawValue))
+            let near: String? = Spelling.closestMatch(
+                to: word, in: ComposeSubcommand.allCases.map(\.rawValue))
             throw CommandError(
                 "unknown command: compose \(word)",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh compose --help")

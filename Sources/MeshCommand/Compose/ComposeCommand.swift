@@ -131,7 +131,7 @@ struct ComposeTranslation {
     func run() throws {
         if request.has(.diff), [.run, .exec, .cp].contains(verb) {
             _ = try ServiceRequest(request).outline.selectedServices(request.services)
-            return Notices.send(
+            return UserNotices.send(
                 Table.sanitized("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
         }
         switch verb {
@@ -161,12 +161,12 @@ struct ComposeTranslation {
     private static func promptForRemoval(_ selection: ServiceRequest) throws -> Bool {
         let names: [String] = try selection.outline.selectedServices(selection.request.services).map(\.name)
         let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
-        Notices.send(
+        UserNotices.send(
             Table.sanitized(
                 "Remove the \(which) of \(names.isEmpty ? selection.outline.name : names.joined(separator: ", "))? [yN] "
             ))
         let isConfirmed: Bool = ["y", "yes"].contains(readLine()?.lowercased())
-        if !isConfirmed { Notices.send("\nNothing was removed; use -f to skip the confirmation.\n") }
+        if !isConfirmed { UserNotices.send("\nNothing was removed; use -f to skip the confirmation.\n") }
         return isConfirmed
     }
 

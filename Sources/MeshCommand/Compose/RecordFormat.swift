@@ -78,7 +78,7 @@ struct RecordFormat {
             row { name, _ in
                 columns.first { $0.value == name }?.key ?? RecordFormat.titles[name] ?? name.uppercased()
             })
-        for cells in rows { table.add(cells) }
+        for cells in rows { table.addRow(cells) }
         return table.text
     }
 }

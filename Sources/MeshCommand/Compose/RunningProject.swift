@@ -76,7 +76,7 @@ struct RunningProject {
         let runs = try OneOffRuns(
             in: outline.namespace, try runner.flatMap { try DomainHosts($0) }, directories.paths)
         for host in runs.silentHosts.sorted() {
-            Notices.send("warning: \(host) doesn't answer, so its one-off runs aren't listed\n")
+            UserNotices.send("warning: \(host) doesn't answer, so its one-off runs aren't listed\n")
         }
         return runs.all
     }
@@ -144,7 +144,7 @@ struct RunningProject {
             var view = try DomainView(HostSelection(local: host == nil, host: host), directories.paths)
             let reports: [(host: String?, report: JSON)] = try view.gatherReports(query)
             guard !reports.isEmpty else {
-                Notices.send(view.warning)
+                UserNotices.send(view.warning)
                 throw CommandError(
                     "cannot list the containers on \(host ?? "this host")", fix: "see mesh hosts")
             }

@@ -180,7 +180,7 @@ struct ServiceReport {
             let owner: ServiceContainer? = all.first {
                 $0.spec.workload.description == process["workload"].text
             }
-            return process.adding(["service": .text(owner?.service.name ?? "")])
+            return process.addingMembers(["service": .text(owner?.service.name ?? "")])
         }
         guard !records.isEmpty else { return "" }
         return try RecordFormat(nil, fields: []).text(

@@ -57,8 +57,10 @@ struct ServiceWait {
             remaining -= 1
             return cause != nil || remaining == 0
         }
-        if let cause { Notices.send(Table.sanitized("\(cause.name) exited with code \(cause.code)") + "\n") }
-        Notices.send(try runLifecycleCommand(.stop, request.services))
+        if let cause {
+            UserNotices.send(Table.sanitized("\(cause.name) exited with code \(cause.code)") + "\n")
+        }
+        UserNotices.send(try runLifecycleCommand(.stop, request.services))
         guard let decisive,
             let container = try project.containers(of: project.outline.selectedServices([decisive])).first
         else {
@@ -73,7 +75,7 @@ struct ServiceWait {
         throws
     {
         var open: [ServiceContainer] = containers
-        try project.runner?.wait(deadline: nil, recheck: RunnerClient.clockRecheck) {
+        try project.runner?.wait(deadline: nil, recheckMilliseconds: RunnerClient.clockRecheck) {
             let current: [ServiceContainer] = try project.containers(of: open.map(\.service))
             for before in open {
                 guard let now = current.first(where: { $0.slot == before.slot }) else {

@@ -24,7 +24,7 @@ struct ConfigPrint: ParsableCommand {
     private func configuration() throws -> WorkloadConfiguration {
         do {
             guard file == "-" else { return try ConfigurationSource.compiled(file, domain.trustDomain) }
-            let bytes = try FileContent.standardInput(atMost: Limits.configurationBytesMaximum)
+            let bytes = try FileContent.readStandardInput(atMost: Limits.configurationBytesMaximum)
             return try WorkloadConfiguration(canonical: bytes)
         } catch let error as CBORError {
             throw CommandError(

@@ -60,7 +60,7 @@ struct DockerConflictCheck {
 
     /// Throws if docker has this project under another name. Compose 1 named a project after the target of a symbolic link.
     func rejectLegacyProjectName(of compose: AppliedCompose) throws(CommandError) {
-        let real: String = FilePath.resolved(compose.plan.project.directory)
+        let real: String = FilePath.resolvingSymlinks(compose.plan.project.directory)
         guard !compose.hasExplicitName, real != compose.plan.project.directory, let client,
             KnownProjects(request.paths).notes(on: compose.plan.namespace).typedDirectory == nil
         else { return }

@@ -106,7 +106,7 @@ struct DockerImageSync {
                 else { continue }
                 let tag: String = project.builtImageNames(of: service.service).first ?? name.shortName
                 guard let json = try docker.inspectImage(tag) else {
-                    return Notices.send(
+                    return UserNotices.send(
                         "warning: docker is not responding, so mesh cannot check it for newer images\n")
                 }
                 guard let id = json["Id"].text else { continue }
@@ -149,12 +149,12 @@ struct DockerImageSync {
     private func importImage(_ id: String, called tag: String, as name: ImageName, from docker: DockerClient)
         throws
     {
-        Notices.send("mesh: importing \(tag) from docker, which has a newer image\n")
+        UserNotices.send("mesh: importing \(tag) from docker, which has a newer image\n")
         _ = try docker.saveImage(id, as: name, in: store, replaces: true)
     }
 
     private func warn(of tag: String, as name: ImageName, unusedBy user: String) {
-        Notices.send(
+        UserNotices.send(
             "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
                 + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
     }
@@ -182,7 +182,7 @@ struct DockerImageSync {
         where !name.isEmpty {
             guard let json = try? docker.inspectImage(name) else { return }
             guard json != .null, ImageFacts(docker: json).named != nil else { continue }
-            Notices.send(
+            UserNotices.send(
                 "note: docker on this machine has its own image \(name), which isn't sent; push it, and use --pull always\n"
             )
         }

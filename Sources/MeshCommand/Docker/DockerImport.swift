@@ -100,7 +100,7 @@ struct DockerImport {
         else { return }
         guard let move = try? DockerImport(compose, request) else {
             let name: String = compose.plan.project.dockerName
-            return Notices.send(
+            return UserNotices.send(
                 "note: docker is not responding, so mesh cannot check it for a project \(name); use "
                     + "--docker 'sudo docker' to check as root\n"
             )
@@ -286,7 +286,7 @@ struct DockerImport {
         try engine.removeTemporaries()
         var imports: [ImportedVolume] = []
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
-            Notices.send("mesh: copying docker's volume \(name)\n")
+            UserNotices.send("mesh: copying docker's volume \(name)\n")
             let digest: String = try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
@@ -332,7 +332,7 @@ struct DockerImport {
 
     mutating func markComplete() throws {
         try record.markComplete()
-        Notices.send(
+        UserNotices.send(
             "note: docker keeps outdated volumes under their names, and plain docker commands use them; "
                 + "mesh prune-docker removes them\n")
     }

@@ -230,12 +230,14 @@ private struct Ejection {
 
     private mutating func pauseServices() throws {
         for (hosts, names) in project.services {
-            let specs: [WorkloadSpec] = try names.compactMap { try hosts.acceptedOrder(.order($0))?.spec }
+            let specs: [WorkloadSpec] = try names.compactMap {
+                try hosts.fetchAcceptedOrder(.order($0))?.spec
+            }
             for level in StartDependency.shutdownLevels(of: names, among: specs) where !isDry {
                 let pause = try ServicePause(of: level, hosts)
                 pauses.append(pause)
                 try pause.begin()
-                try hosts.waitUntilEnded(level)
+                try hosts.waitUntilInstancesExit(level)
             }
             for name in names { recordStep("service", name.description, "stopped") }
         }
@@ -248,14 +250,14 @@ private struct Ejection {
     }
 
     private mutating func moveVolumesHere() throws {
-        guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
+        guard let domain = project.domain, let own = ImageServerWorkload.localHostName(paths) else { return }
         for (title, move) in project.volumes.map({ ($0.title, $0.move) })
             + project.binds.map({ ($0.volume.qualifiedName, $0.move) })
         {
             guard let former = move else { continue }
             // Look the volume's group up again, because its deployment orders have changed, and it may already have moved here
             // with another volume.
-            let group = try domain.group(withVolume: title)
+            let group = try domain.volumeGroup(withVolume: title)
             if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).perform() }
             recordStep("move", title, "moved here from \(former.home)")
         }

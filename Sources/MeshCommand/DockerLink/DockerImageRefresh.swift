@@ -15,7 +15,7 @@ enum DockerImageRefresh {
             guard let name = try? ImageName(parsing: tag), ImageStore(paths: paths).image(name) != nil else {
                 continue
             }
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized(
                     "note: mesh keeps its own image \(tag); to remove it: mesh image remove \(tag)")
                     + "\n")
@@ -44,7 +44,7 @@ enum DockerImageRefresh {
                     ? stored.index.isEmpty && docker.outputLines(["version"]) != nil
                     : theirs.content != own.content && theirs.verdict(against: own) == .keep
             else { continue }
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
                     + "\n")
             let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"

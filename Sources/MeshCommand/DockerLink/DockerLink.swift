@@ -28,7 +28,7 @@ struct DockerLink {
             }
             if let refusal = names.refusal(of: command) { throw refusal }
             if isList, command.verb == "ps" ? !names.containers.isEmpty : !names.volumes.isEmpty {
-                Notices.send(
+                UserNotices.send(
                     "note: docker lists nothing of mesh's; see mesh \(command.verb == "ps" ? "ps" : "volume list")\n"
                 )
             }
@@ -57,7 +57,8 @@ struct DockerLink {
         do {
             if let names = try HostInquiry.dockerNames(of: host) { return names }
         } catch let code as ExitCode where code.rawValue == 127 { return nil }
-        Notices.send("warning: \(host.name) has an earlier release of mesh, so this command goes to docker\n")
+        UserNotices.send(
+            "warning: \(host.name) has an earlier release of mesh, so this command goes to docker\n")
         return nil
     }
 

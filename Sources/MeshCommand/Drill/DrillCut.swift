@@ -42,7 +42,7 @@ struct DrillCut: Command {
     func makeOutput() throws -> CommandOutput {
         var drill = DrillReport(workload: workload)
         // Drill the instances in sequence: sidecars of one host would skew each other's measurements.
-        for instance in try Instance.named(workload, in: options.directories.paths) {
+        for instance in try Instance.instances(matching: workload, in: options.directories.paths) {
             let answers = AdminClient.send(
                 [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)
             switch answers[0] {

@@ -68,10 +68,10 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// Returns an `InputOffer`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or `-d`, and
+    /// Returns an `PeekedStandardInput`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or `-d`, and
     /// for a request from another host, whose input the agent passes with `-i`.
-    func inputOffer() -> InputOffer? {
-        interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : InputOffer()
+    func inputOffer() -> PeekedStandardInput? {
+        interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : PeekedStandardInput()
     }
 
     func validate() throws {
@@ -119,7 +119,7 @@ struct Exec: ParsableCommand {
     }
 
     private func run(_ order: ProgramExecRequest, in name: String) throws -> Never {
-        let (offer, paths): (InputOffer?, MeshPaths) = (inputOffer(), directories.paths)
+        let (offer, paths): (PeekedStandardInput?, MeshPaths) = (inputOffer(), directories.paths)
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
             throw CommandError("standard input is not a terminal", fix: "use -i without -t")
         }
@@ -150,7 +150,8 @@ struct Exec: ParsableCommand {
             let count = StoredOrders.spec(of: whole, in: directories.paths)?.placement.count,
             count != .number(1)
         else { return }
-        Notices.send("note: only one instance of \(whole) gets these files; --all copies them into each\n")
+        UserNotices.send(
+            "note: only one instance of \(whole) gets these files; --all copies them into each\n")
     }
 
     /// Prints a note if the user's unqualified name resolved to a workload outside the current directory's project.
@@ -158,7 +159,7 @@ struct Exec: ParsableCommand {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
             let project = try? ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
         else { return }
-        Notices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
+        UserNotices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
     }
 
     /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.

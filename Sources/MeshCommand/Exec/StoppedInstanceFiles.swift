@@ -19,7 +19,7 @@ struct StoppedInstanceFiles {
 
     /// Returns nil if the name doesn't match exactly one managed workload, or if an instance of that name runs on this host.
     init?(of text: String, _ paths: MeshPaths) throws {
-        guard (try? Instance.named(text, in: paths)) == nil else { return nil }
+        guard (try? Instance.instances(matching: text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
         let names: [WorkloadName] = ManagedNames.matching(
             MeshDNSNames.replacingUnderscores(text.prefix { $0 != "." }.description), among: Array(specs.keys)

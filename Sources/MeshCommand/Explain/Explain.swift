@@ -51,14 +51,14 @@ struct Explain: Command {
     func makeOutput() throws -> CommandOutput {
         let all = try Instance.all(in: options.directories.paths)
         let callers = all.filter { $0.matchesName(from) }
-        let policy = try StoredPolicies.compiled(options.directories.paths)
+        let policy = try StoredPolicies.compiledPolicy(options.directories.paths)
         var others = RemoteParticipantLookup(hosts, options.directories.paths, policy)
         var own = Explain.decisionInputs(callers, policy)
         if callers.isEmpty { own.known = try others.callers(from) }
-        var guests: [GuestInstance] = GuestInstance.named(from, in: options.directories.paths)
+        var guests: [GuestInstance] = GuestInstance.instances(matching: from, in: options.directories.paths)
         let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
         let caller = try Explain.name(from, found.isEmpty ? guests.map(\.workload.description) : found)
-        let destination = try Destination(
+        let destination = try ExplainDestination(
             parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
         let request: ExplainedRequest? = try parsedRequest(to: destination)
         var explanation: Explanation
@@ -85,7 +85,7 @@ struct Explain: Command {
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
-            guests += GuestInstance.named(callee.description, in: options.directories.paths)
+            guests += GuestInstance.instances(matching: callee.description, in: options.directories.paths)
             explanation.addRequestRules(
                 of: theirs.known, for: [own.known.first?.end.subject ?? PolicySubject(caller)], at: port)
             if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
@@ -100,7 +100,7 @@ struct Explain: Command {
             warning: others.warning)
     }
 
-    private func parsedRequest(to destination: Destination) throws(CommandError) -> ExplainedRequest? {
+    private func parsedRequest(to destination: ExplainDestination) throws(CommandError) -> ExplainedRequest? {
         guard let request else { return nil }
         guard case .workload(_, let port) = destination, port.protocol == .tcp else {
             throw CommandError(

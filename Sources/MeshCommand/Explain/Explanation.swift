@@ -26,7 +26,7 @@ struct Explanation {
     }
 
     let caller: String
-    let destination: Destination
+    let destination: ExplainDestination
     private(set) var findings: [Finding] = []
     /// The names of the workloads or instances whose rules are unknown.
     private(set) var unknown: [String] = []
@@ -199,7 +199,7 @@ struct Explanation {
         let question = PolicyQuery(
             from: PolicySubject(caller), to: PolicySubject(callee), port: port,
             channel: channel.map { .named(Array($0.utf8)) })
-        let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.now()))
+        let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.nowInWholeSeconds()))
         guard let rule = verdict.rule else { return }
         let word = verdict.isAllowed ? "allows it by" : "denies it:"
         let audit = policy.document.mode == .audit ? " (audit mode: not enforced)" : ""
@@ -300,8 +300,8 @@ struct Explanation {
             "verdict": .text(verdict.rawValue), "ends": .list(ends),
             "unknown": .list(unknown.map(JSON.text)), "notes": .list((guestNotes + notes).map(JSON.text)),
         ])
-        if let request { return json.adding(["request": .text("\(request)")]) }
+        if let request { return json.addingMembers(["request": .text("\(request)")]) }
         guard case .channel(let name, _) = destination else { return json }
-        return json.adding(["channel": .text(name)])
+        return json.addingMembers(["channel": .text(name)])
     }
 }

@@ -49,7 +49,7 @@ struct Flows: Command {
             var records = view.includesOwn ? own.records() : []
             if let calls {
                 calls.retryFailedCalls { _ in query }
-                for (host, event) in calls.events(of: calls.hostsWithOpenCalls, milliseconds: 200) {
+                for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls, milliseconds: 200) {
                     if case .failed(let failure) = event { view.recordFailure(host, failure) }
                     if case .bytes(let bytes) = event {
                         records += JSON(parsing: bytes)?.list.map { $0.taggedWithHost(host) } ?? []

@@ -38,7 +38,7 @@ struct Forward: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        guard !MeshEnvironment.isInsideWorkload else {
+        guard !InsideWorkloadCheck.isInsideWorkload else {
             throw CommandError(
                 "mesh forward cannot run inside a workload",
                 fix: "connect to the other workload by name, such as db.mesh")
@@ -54,9 +54,9 @@ struct Forward: ParsableCommand {
                 "\(own) can't call itself: it is both this command's identity and the forwarding target",
                 fix: "choose another caller with --as NAME", exitCode: 64)
         }
-        let opened = try wanted.map { (port) throws(CommandError) in try OpenedPort(port) }
+        let opened = try wanted.map { (port) throws(CommandError) in try ForwardedPortListener(port) }
         let paths = options.directories.paths
-        let launch = try ForwardLaunch(as: own, calling: opened.map(\.forwarded), in: paths)
+        let launch = try HelperLauncherProcess(as: own, calling: opened.map(\.forwarded), in: paths)
         var standing: ForwardStatus
         do throws(CommandError) {
             try launch.waitUntilReady()
@@ -67,7 +67,7 @@ struct Forward: ParsableCommand {
             launch.stop()
             throw error
         }
-        let signals = InterceptedSignals.descriptor([SIGINT, SIGTERM, SIGHUP])
+        let signals = InterceptedSignals.makeSignalDescriptor([SIGINT, SIGTERM, SIGHUP])
         do {
             try StandardOutput.write(
                 Array(opened.indices.map { line(opened[$0], at: $0, own) }.joined().utf8))
@@ -80,13 +80,15 @@ struct Forward: ParsableCommand {
         Forward.terminate(by: signal)
     }
 
-    private func line(_ port: OpenedPort, at index: Int, _ own: WorkloadName) -> String {
+    private func line(_ port: ForwardedPortListener, at index: Int, _ own: WorkloadName) -> String {
         let forwarded = port.forwarded
         let parts: [Substring] = shown.indices.contains(index) ? shown[index].split(separator: " ") : []
         let address: String = parts.first.map(String.init) ?? forwarded.address.description
         let number: Int = parts.last.flatMap { Int($0) } ?? Int(port.port)
         let place: String = address.contains(":") ? "[\(address)]:\(number)" : "\(address):\(number)"
-        guard options.json else { return "forwarding \(place) to \(forwarded.target(from: own.namespace))\n" }
+        guard options.json else {
+            return "forwarding \(place) to \(forwarded.targetText(relativeTo: own.namespace))\n"
+        }
         let json = JSON.object([
             "address": .text(address), "port": .number(number),
             "to": .text(forwarded.callee.description), "to_port": .number(Int(forwarded.calleePort)),
@@ -119,7 +121,7 @@ struct Forward: ParsableCommand {
     ///
     /// - Returns: the signal, or nil if the launched process exited by itself.
     private static func monitorUntilSignal(
-        _ launch: ForwardLaunch, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
+        _ launch: HelperLauncherProcess, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)

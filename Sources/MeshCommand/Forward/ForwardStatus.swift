@@ -56,7 +56,7 @@ struct ForwardStatus {
     ///
     /// - Parameter told: the sidecar's response to a ping of the port's workload.
     func failure(_ port: ForwardedPort, _ told: JSON) -> CommandError? {
-        let target = port.target(from: own.namespace)
+        let target = port.targetText(relativeTo: own.namespace)
         guard told["session"] != .null else {
             guard told["announced_at"].list.isEmpty else {
                 return CommandError(

@@ -16,7 +16,7 @@ struct GuestInvitation {
 
     func issue(
         _ secret: InvitationSecret, _ bundle: TrustBundle, at own: [JoinToken.Address], addsOtherHosts: Bool,
-        _ node: RunningNode
+        _ node: RunningNodeClient
     ) throws(CommandError) -> CommandOutput {
         let others: [KnownHost] = try otherHosts()
         func isManager(_ host: KnownHost) -> Bool {
@@ -39,7 +39,7 @@ struct GuestInvitation {
     }
 
     private func otherHosts() throws(CommandError) -> [KnownHost] {
-        let saved: [String: KnownHost] = try KnownHosts.read(paths)
+        let saved: [String: KnownHost] = try KnownHosts.readSavedHosts(paths)
         return try NodeQuery.hosts(paths).filter { !$0.isOwn }.map { current in
             var host: KnownHost = saved[current.name] ?? current
             host.isHere = current.isHere
@@ -51,7 +51,7 @@ struct GuestInvitation {
     /// neighbours before saving it.
     private func awaitSharing(of id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
-        while try !GuestTokenStore.tokens(paths).contains(where: { $0.terms.id == id }) {
+        while try !GuestTokenStore.savedTokens(paths).contains(where: { $0.terms.id == id }) {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw CommandError(
                     "the node has not shared the token with the other hosts",
@@ -84,7 +84,7 @@ struct GuestInvitation {
                 They may run \(names.map(\.description).joined(separator: ", ")).
                 They join at \(addresses.joined(separator: " or ")) over TCP.
                 To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.shortID(token.id))
-                \(NodeUnit(paths).enable().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
+                \(MeshNodeServiceUnit(paths).enableAtBoot().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
                 MESH_JOIN_FILE to its path in each container.
 
                 """)

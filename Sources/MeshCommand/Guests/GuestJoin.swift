@@ -113,7 +113,7 @@ struct GuestJoin {
     /// Returns the addresses of the hosts that the guest's node knows, managers first.
     private func knownAddresses(_ roster: ManagerRoster) -> [JoinToken.Address] {
         let managers: Set<[UInt8]> = Set(roster.managers.map(\.hostKeyID))
-        let hosts: [KnownHost] = KnownHosts.saved(paths).values.filter(\.acceptsGuests).shuffled()
+        let hosts: [KnownHost] = KnownHosts.savedHostsOrEmpty(paths).values.filter(\.acceptsGuests).shuffled()
         let ordered: [KnownHost] =
             hosts.filter { managers.contains($0.issuerKeyID) }
             + hosts.filter { !managers.contains($0.issuerKeyID) }

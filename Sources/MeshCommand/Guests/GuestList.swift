@@ -15,7 +15,7 @@ enum GuestList {
             let names: [String] = guest.names.map(\.description)
             let since: String = WallTime.rfc3339(seconds: Int(guest.since.seconds))
             let workloads: [String] = Set(guest.instances.map(\.workload.description)).sorted()
-            table.add([
+            table.addRow([
                 guest.name, names.joined(separator: ","), SharedGuestToken.shortID(guest.tokenID),
                 guest.version,
                 guest.host, since, workloads.isEmpty ? "-" : workloads.joined(separator: ","),

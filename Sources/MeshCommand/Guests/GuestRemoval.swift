@@ -40,13 +40,15 @@ struct GuestRemoval {
 
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
         (host, self.keeps, self.paths, roots) = (removal.host.name, keeps, paths, removal.managerRoots)
-        let (revoked, now): (Set<[UInt8]>, WallTime) = (StoredPolicies.revokedKeyIDs(paths), KeyFiles.now())
-        tokens = try GuestTokenStore.tokens(paths).filter {
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (
+            StoredPolicies.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
+        )
+        tokens = try GuestTokenStore.savedTokens(paths).filter {
             [.active, .expired].contains($0.state(in: removal.roster, isRevoked: revoked.contains, at: now))
                 && $0.mayHaveGuests(at: now)
         }
         own = tokens.filter { [roots] in roots.contains($0.signer) }
-        guests = (roots.isEmpty ? [] : GuestInstance.guests(paths, includingStranded: true)).filter {
+        guests = (roots.isEmpty ? [] : GuestInstance.knownGuests(paths, includingStranded: true)).filter {
             !revoked.contains($0.tokenID)
         }
         isStranding = removal.strandsGuests
@@ -124,9 +126,10 @@ struct GuestRemoval {
                 MonotonicTime.millisecondsExcludingSuspend() > deadline - Self.renewalTimeout + 2_000
             {
                 hasWarned = true
-                Notices.send("waiting up to 10 s for guests to renew their certificates at another manager\n")
+                UserNotices.send(
+                    "waiting up to 10 s for guests to renew their certificates at another manager\n")
             }
-            seen = GuestInstance.guests(paths, includingStranded: true)
+            seen = GuestInstance.knownGuests(paths, includingStranded: true)
             // The sleep also gives a renewed guest's sidecars time to present the new certificate to their peers.
             usleep(500_000)
         }
@@ -184,7 +187,8 @@ struct GuestRemoval {
                     + "earlier release; put a new token into their secret file today")
         }
         let forgotten: [SharedGuestToken] = tokens.filter {
-            !own.contains($0) && $0.state(in: roster, isRevoked: { _ in false }, at: KeyFiles.now()) == .ended
+            !own.contains($0)
+                && $0.state(in: roster, isRevoked: { _ in false }, at: KeyFiles.nowInWholeSeconds()) == .ended
         }
         if !forgotten.isEmpty {
             notes.append(

@@ -16,11 +16,11 @@ struct GuestTokenChecks {
 
     static func findings(_ paths: MeshPaths) -> [Finding] {
         do throws(CommandError) {
-            let tokens: [SharedGuestToken] = try GuestTokenStore.tokens(paths)
-            let guests: [KnownGuest] = GuestInstance.guests(paths)
+            let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths)
+            let guests: [KnownGuest] = GuestInstance.knownGuests(paths)
             guard !tokens.isEmpty || !guests.isEmpty, let files = try TrustFiles(paths) else { return [] }
             let present: Set<String> = Set((try? NodeQuery.hosts(paths))?.filter(\.isHere).map(\.name) ?? [])
-            let hosts: [KnownHost] = try KnownHosts.read(paths).values.map { saved in
+            let hosts: [KnownHost] = try KnownHosts.readSavedHosts(paths).values.map { saved in
                 var host: KnownHost = saved
                 host.isHere = present.contains(host.name)
                 return host
@@ -28,7 +28,7 @@ struct GuestTokenChecks {
             return GuestTokenChecks(
                 bundle: files.bundle, hosts: hosts.sorted { $0.name < $1.name }, tokens: tokens,
                 guests: guests,
-                revoked: StoredPolicies.revokedKeyIDs(paths), now: KeyFiles.now()
+                revoked: StoredPolicies.revokedKeyIDs(paths), now: KeyFiles.nowInWholeSeconds()
             ).findings
         } catch { return [.bad("guests", error.what, fix: error.fix)] }
     }

@@ -12,7 +12,7 @@ enum GuestTokenFile {
 
     static func parse(_ bytes: [UInt8], _ path: String) throws(CommandError) -> [GuestToken] {
         let fix: String = "save the token that mesh invite --guests prints in this file"
-        guard bytes.count <= bytesMaximum, let utf8 = try? TextFileNormalizer.utf8(bytes) else {
+        guard bytes.count <= bytesMaximum, let utf8 = try? TextFileNormalizer.convertToUTF8(bytes) else {
             throw CommandError("\(path) is not a text file of at most \(bytesMaximum) bytes", fix: fix)
         }
         var tokens: [GuestToken] = []

@@ -30,9 +30,11 @@ struct GuestTokens {
                     fix: "restore it from a backup, or remove it and create new guest tokens")
             }
         }
-        let (revoked, now): (Set<[UInt8]>, WallTime) = (StoredPolicies.revokedKeyIDs(paths), KeyFiles.now())
+        let (revoked, now): (Set<[UInt8]>, WallTime) = (
+            StoredPolicies.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
+        )
         register.cancelTokens(where: revoked.contains)
-        rows = try GuestTokenStore.tokens(paths).map {
+        rows = try GuestTokenStore.savedTokens(paths).map {
             Row(
                 terms: $0.terms,
                 state: $0.state(in: files.bundle.roster, isRevoked: revoked.contains, at: now),
@@ -55,7 +57,7 @@ struct GuestTokens {
             let times: [String] = [row.terms.created, row.terms.expires].map {
                 WallTime.rfc3339(seconds: Int($0.seconds))
             }
-            table.add(
+            table.addRow(
                 [SharedGuestToken.shortID(row.terms.id), row.state.rawValue, names.joined(separator: ",")]
                     + times
                     + [row.manager])
@@ -74,7 +76,7 @@ struct GuestTokens {
     // MARK: Cancelling
 
     func cancel(_ text: String) throws -> CommandOutput {
-        _ = try RunningNode(options.directories.value)
+        _ = try RunningNodeClient(options.directories.value)
         let id: [UInt8] = try resolve(text)
         let name: String = "guest token \(SharedGuestToken.shortID(id))"
         // Create a policy key if necessary, because a single-host domain creates one only on first use.
@@ -88,7 +90,7 @@ struct GuestTokens {
         // Roll out the policy first, because it takes effect even if this host's disk is full.
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
-            try IssuerLink.send(.cancelGuests(tokenID: id), paths)
+            try IssuerAdminClient.send(.cancelGuests(tokenID: id), paths)
         }
         guard draft.document.mode == .enforce else {
             throw CommandError(
@@ -97,8 +99,10 @@ struct GuestTokens {
         }
         var output: CommandOutput = rollout.answer(
             "cancelled \(name)", notes: draft.notes, json: options.json)
-        let earlier: [String] = KnownHosts.saved(paths).values.filter { !$0.acceptsGuests }.map(\.name)
-            .sorted()
+        let earlier: [String] = KnownHosts.savedHostsOrEmpty(paths).values.filter { !$0.acceptsGuests }.map(
+            \.name
+        )
+        .sorted()
         if !earlier.isEmpty {
             output.warning +=
                 "mesh: hosts of earlier releases (\(earlier.joined(separator: ", "))) accept a guest that ignores the "

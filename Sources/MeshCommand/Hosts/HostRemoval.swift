@@ -42,7 +42,9 @@ struct HostRemoval {
         }
         guard
             let host = managers.hosts.first(where: { $0.name == name.lowercased() })
-                ?? keyID.map({ KnownHost(name: name.lowercased(), issuerKeyID: $0, at: KeyFiles.now()) })
+                ?? keyID.map({
+                    KnownHost(name: name.lowercased(), issuerKeyID: $0, at: KeyFiles.nowInWholeSeconds())
+                })
         else {
             let names = managers.hosts.filter { !$0.isOwn }.map(\.name).joined(separator: ", ")
             throw CommandError(
@@ -67,8 +69,8 @@ struct HostRemoval {
             if needsConfirmation, try !mustTakeOver() { return }
             hasTakenOver = true
         }
-        if hasTakenOver || !hasPolicyKey { try IssuerLink.send(.takeOver, paths) }
-        try IssuerLink.send(.remove(host: host.name), paths)
+        if hasTakenOver || !hasPolicyKey { try IssuerAdminClient.send(.takeOver, paths) }
+        try IssuerAdminClient.send(.remove(host: host.name), paths)
         try DomainManagers.announceTrustBundle(paths)
         managers = try DomainManagers(paths) ?? managers
     }
@@ -79,7 +81,7 @@ struct HostRemoval {
     /// The managers that a takeover has to wait for, each with the remaining time. The removed host is excluded if this host has
     /// a policy key with which to revoke it.
     private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
-        managers.takeoverDelays(besides: hasPolicyKey ? [host.issuerKeyID] : [])
+        managers.takeoverDelays(treatingAsRevoked: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
     /// Whether this host takes over without having been a standby. Guests then can't verify the takeover, because no signature
@@ -173,7 +175,7 @@ struct HostRemoval {
         let stayingKeys = remainingHostKeys
         // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
         // policy key.
-        let signers = try StoredPolicies.all(paths).map(\.certificate).filter {
+        let signers = try StoredPolicies.allPolicies(paths).map(\.certificate).filter {
             roots.contains($0.issuerKeyID)
         }
         var keys = [host.issuerKeyID]
@@ -224,7 +226,7 @@ struct HostRemoval {
                     + "\(Limits.managerKeptMaximum) keys"
             ]
         }
-        try IssuerLink.send(.end(roots: roots, host: host.name, keeping: kept), paths)
+        try IssuerAdminClient.send(.end(roots: roots, host: host.name, keeping: kept), paths)
         try DomainManagers.announceTrustBundle(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")

@@ -29,12 +29,12 @@ struct HostsAccept: Command {
         let name = name.lowercased()
         let code = code.lowercased()
         let paths = options.directories.paths
-        _ = try RunningNode(options.directories.value)
-        try IssuerLink.send(.confirm(code: code), paths)
+        _ = try RunningNodeClient(options.directories.value)
+        try IssuerAdminClient.send(.confirm(code: code), paths)
         // Reload the node, so that it offers its neighbours' manager statements again.
-        _ = try RunningNode(options.directories.value)
+        _ = try RunningNodeClient(options.directories.value)
         var found: ManagerStatement?
-        _ = DomainManagers.wait(paths, seconds: 15) { roster in
+        _ = DomainManagers.waitForRoster(paths, seconds: 15) { roster in
             found = roster.managers.first { $0.confirmationCode == code }
             return found != nil
         }

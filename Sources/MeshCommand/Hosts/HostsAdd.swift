@@ -79,7 +79,7 @@ struct HostsAdd: Command {
         let invitation: CommandOutput = try Invitation(
             addresses: address, managers: true, directories: options.directories.value, isJSON: true
         ).issue()
-        Notices.send(invitation.warning)
+        UserNotices.send(invitation.warning)
         try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
         guard let joined = try machine.hostNameInDomain(options.directories.paths) else {
             throw CommandError("\(machine.name) hasn't joined", fix: "run this command again")
@@ -109,9 +109,10 @@ struct HostsAdd: Command {
     static func reportMembership(of domain: String) throws {
         let directories = try DirectoryOptions.parse([])
         guard let files = try TrustFiles(directories.paths), files.bundle.id.description == domain,
-            HostMembership.invalidIssuer(files) == nil, let name = ImageHost.ownName(directories.paths)
+            HostMembership.issuerNeedingRenewal(files) == nil,
+            let name = ImageServerWorkload.localHostName(directories.paths)
         else { return }
-        _ = try RunningNode(directories.value)
+        _ = try RunningNodeClient(directories.value)
         DomainParticipation.startParticipating(directories)
         try StandardOutput.write(Array("host=\(name)\n".utf8))
     }

@@ -101,9 +101,9 @@ struct HostsBackup: Command {
     /// Runs tar with these arguments, and writes its output to the encrypted file. Returns tar's error output.
     @discardableResult
     private func appendArchive(_ words: [String], into sealed: PassphraseEncryptedFile) throws -> String {
-        let run = try UserNamespaceRun.run(
+        let run = try UserNamespaceCommands.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
-            through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
+            through: ExternalToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
                 while case let piece = FileBytes.read(pipe, upTo: PassphraseStreamCipher.pieceBytesMaximum)
                     ?? [],
                     !piece.isEmpty
@@ -147,7 +147,7 @@ struct HostsBackup: Command {
         let own = (try? NodeQuery.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
         return HostBackupHeader(
-            made: KeyFiles.now(),
+            made: KeyFiles.nowInWholeSeconds(),
             identity: TrustGrant(bundle: files.bundle, discoveryKey: key, issuer: issuer),
             endpoints: own?.endpoints ?? [],
             nodeFile: FileStatus(file) == nil
@@ -157,6 +157,6 @@ struct HostsBackup: Command {
 
     /// Returns this host's entry from the host list that the node last saved.
     private static func savedHost(_ issuer: Certificate, _ paths: MeshPaths) -> KnownHost? {
-        KnownHosts.saved(paths)[issuer.hostName ?? ""]
+        KnownHosts.savedHostsOrEmpty(paths)[issuer.hostName ?? ""]
     }
 }

@@ -54,7 +54,7 @@ struct HostsList: Command {
                 fix: "run this command on a host")
         }
         var output = try guests ? GuestList.output(paths, isJSON: options.json) : list()
-        output.warning += HostMembership.problem(options.directories.paths)?.warning ?? ""
+        output.warning += HostMembership.membershipProblem(options.directories.paths)?.warning ?? ""
         return output
     }
 
@@ -73,7 +73,9 @@ struct HostsList: Command {
                 text: clocks.isEmpty
                     ? "no hosts are known yet, including this host; run mesh invite to add a host\n" : clocks)
         }
-        let absences = HostMembership.expiryWarnings(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
+        let absences = HostMembership.expiryWarnings(hosts, at: KeyFiles.nowInWholeSeconds()).map {
+            $0 + "\n"
+        }.joined()
         return CommandOutput(
             text: report.table + clocks + internet + absences
                 + (report.managers?.takeoverAdvice.map { "no manager is responding: \($0)\n" } ?? ""))
@@ -108,7 +110,7 @@ struct HostsPromote: Command {
                     + "its join token was limited with --may-run",
                 fix: "invite it again, or invite another host: mesh invite --managers")
         }
-        try IssuerLink.send(.promote(host: name), paths)
+        try IssuerAdminClient.send(.promote(host: name), paths)
         try DomainManagers.announceTrustBundle(paths)
         let isDone =
             try DomainManagers(paths).map { managers in

@@ -74,7 +74,7 @@ struct HostsRemove: Command {
             // on a full disk.
             do {
                 services = try LostHostFailover.services(of: host.name, domain)
-                try domain.changeHost(host.name, keyID: host.issuerKeyID) {
+                try domain.changeHostSettings(host.name, keyID: host.issuerKeyID) {
                     ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
                 }
             } catch {
@@ -105,7 +105,7 @@ struct HostsRemove: Command {
         if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
         guard !options.json else {
             if let tokens = guests.json, let report = JSON(parsing: Array(answer.text.utf8)) {
-                answer.text = "\(report.adding(["guest_tokens": tokens]))\n"
+                answer.text = "\(report.addingMembers(["guest_tokens": tokens]))\n"
             }
             answer.warning += notes + (areRunning ? "" : work)
             return answer

@@ -46,7 +46,7 @@ struct HostsRestore: Command {
         }
         try checkPreconditions(label, paths)
         let draft = paths.state + "/.restoring"
-        defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
+        defer { _ = try? UserNamespaceCommands.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
         try HostsRestore.recordRestoration(after: label, paths)
@@ -56,11 +56,11 @@ struct HostsRestore: Command {
         // Connect to the runner before starting the node, because a runner's first start stops the login session's node.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         DomainParticipation.startParticipating(options.directories)
-        let node = try RunningNode(options.directories.value)
+        let node = try RunningNodeClient(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.waitForNeighbour(within: 10)
-        if !isAlone, let advice = NodeUnit(paths).enable() { notes.append(advice) }
-        if let advice = RunnerBootUnit().enable() { notes.append(advice) }
+        if !isAlone, let advice = MeshNodeServiceUnit(paths).enableAtBoot() { notes.append(advice) }
+        if let advice = RunnerBootUnit().enableAtBoot() { notes.append(advice) }
         return report(label, notes, isLinked: isLinked)
     }
 
@@ -81,7 +81,7 @@ struct HostsRestore: Command {
                     : "\(label.host) had no node shared by all users, but this machine does",
                 fix: "install mesh here in the same way, and restore as the same user")
         }
-        guard let place = try OriginalHost.respondingEndpoint(of: label) else { return }
+        guard let place = try OriginalHostProbe.respondingEndpoint(of: label) else { return }
         throw CommandError(
             "\(label.host) is still running at \(place), and two hosts must not share keys; nothing has "
                 + "changed",
@@ -89,14 +89,14 @@ struct HostsRestore: Command {
     }
 
     private func unpack(_ sealed: PassphraseEncryptedFile, into draft: String) throws(CommandError) {
-        if FileStatus(draft) != nil { _ = try UserNamespaceRun.removeTrees([draft]) }
+        if FileStatus(draft) != nil { _ = try UserNamespaceCommands.removeTrees([draft]) }
         try KeyFiles.makeDirectory(options.directories.paths.state)
         try KeyFiles.makeDirectory(draft)
         let script = """
             tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='*' --ignore-zeros \
                 --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
             """
-        let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
+        let pipe = ExternalToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
             while let piece = sealed.readChunk() {
                 // Stop silently if tar has exited, because tar reports the error itself.
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
@@ -104,7 +104,8 @@ struct HostsRestore: Command {
             throw CommandError(
                 "\(file) is damaged or truncated; nothing has changed", fix: "use another copy of the backup")
         }
-        let run = try UserNamespaceRun.run(["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
+        let run = try UserNamespaceCommands.run(
+            ["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot unpack \(file): \(ImageToolErrors.lastOutput(run.errorOutput)); nothing has changed",
@@ -116,11 +117,11 @@ struct HostsRestore: Command {
     private func replace(from draft: String, _ paths: MeshPaths) throws(CommandError) -> String? {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
-            _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
+            _ = try ExternalToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard DurableFileOperations.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
         DomainChange.stopNode(paths)
-        let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
+        let aside = "\(paths.state)/host.replaced-\(KeyFiles.nowInWholeSeconds().seconds)"
         let names = FileBytes.entryNames(inDirectory: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
         where FileStatus("\(paths.state)/\(name)") != nil {
@@ -140,7 +141,8 @@ struct HostsRestore: Command {
     {
         let issuer = SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile))
         let former =
-            OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
+            OriginalHostProbe.readRestorationRecord(from: paths.restoredFile, issuer: issuer.publicKey)?.time
+            ?? label.made
         let time = max(WallTime.current(), former + .milliseconds(1))
         try KeyFiles.replace(paths.restoredFile, HostRestorationRecord(at: time, signedBy: issuer).encoded)
     }

@@ -27,8 +27,8 @@ struct Invitation {
         let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
-        let life = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-            try PolicyGrammar.duration(ttl)
+        let life = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.parseDuration(ttl)
         }
         do throws(JoinRefusal) {
             if isForGuests { try GuestTokenRegistry.validateWorkloadPatterns(patterns) }
@@ -48,9 +48,9 @@ struct Invitation {
             try HostEndpoints.parse(text, port: port ?? listening.port)
         }
         try listening.write()
-        let node = try RunningNode(directories)
+        let node = try RunningNodeClient(directories)
         try DomainManagers.requireManager(paths)
-        if isForGuests, let dismissal = HostMembership.dismissal(paths) {
+        if isForGuests, let dismissal = HostMembership.exclusionReason(paths) {
             throw CommandError(dismissal.problemDescription, fix: dismissal.fix)
         }
         let secret = try Invitation.generateSecret()
@@ -89,7 +89,7 @@ struct Invitation {
     {
         var before = try TrustFiles(paths)?.bundle
         while true {
-            try IssuerLink.send(invitation, paths)
+            try IssuerAdminClient.send(invitation, paths)
             guard let bundle = try TrustFiles(paths)?.bundle else {
                 throw CommandError(
                     "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
@@ -135,7 +135,7 @@ struct Invitation {
                 \(subject) may join \(bundle.trustDomain) with this token until \(end).
                 \(each) may run \(mayRun).\(rightsDescription(bundle, patterns))
                 \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")) over TCP.
-                \(NodeUnit(directories.paths).enable().map { $0 + "\n" } ?? "")On the new host, run mesh \
+                \(MeshNodeServiceUnit(directories.paths).enableAtBoot().map { $0 + "\n" } ?? "")On the new host, run mesh \
                 join with this token:
 
                 \(code.text)

@@ -110,11 +110,11 @@ struct Invite: Command {
     }
 
     private func cancelJoinTokens() throws -> CommandOutput {
-        _ = try RunningNode(options.directories.value)
+        _ = try RunningNodeClient(options.directories.value)
         let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
-        try IssuerLink.send(.endInvitations, options.directories.paths)
+        try IssuerAdminClient.send(.endInvitations, options.directories.paths)
         let hasGuests: Bool = (try? GuestTokens(options))?.rows.contains { $0.state == .active } == true
-        let own: String? = ImageHost.ownName(options.directories.paths)
+        let own: String? = ImageServerWorkload.localHostName(options.directories.paths)
         let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
         var warning: String =
             hasGuests

@@ -71,7 +71,7 @@ struct Join: Command {
         let (code, text) = try JoinTokenInput.read(words)
         if code.isForGuests { return try joinAsGuest([GuestToken(code, line: text)]) }
         let current = try TrustFiles(options.directories.paths)
-        if !leave, let current, let former = HostMembership.invalidIssuer(current) {
+        if !leave, let current, let former = HostMembership.issuerNeedingRenewal(current) {
             return try renew(former, of: current.bundle, by: code)
         }
         // Stop mesh's internal workloads for the current domain. They are started again in the new one.
@@ -138,23 +138,24 @@ struct Join: Command {
         try DomainChange.write(grant, secret, paths)
         try kept.importStates(options.directories)
         try listening.write(seeds: [call.address.description])
-        let node = try RunningNode(options.directories.value)
+        let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
-        let isReachable = isLinked ? try node.isReachable(within: 4) : nil
+        let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
         // Wait longer if the inviter has promised the manager role, because that inviter is sure to sign this host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
         let operates: Bool = mayOperate && Join.waitForKeys(paths, within: seconds)
         let manages =
             operates && isInvited
-            && DomainManagers.wait(paths, seconds: seconds) { roster in
+            && DomainManagers.waitForRoster(paths, seconds: seconds) { roster in
                 roster.managers.contains { $0.hostKeyID == key.publicKey.keyID }
             }
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port,
             former: current?.bundle,
             aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
-            manages: manages, unit: NodeUnit(paths), lacksRole: mayOperate && isInvited && !manages)
+            manages: manages, unit: MeshNodeServiceUnit(paths), lacksRole: mayOperate && isInvited && !manages
+        )
         return options.json ? outcome.json : outcome.text
     }
 
@@ -186,16 +187,16 @@ struct Join: Command {
         try DomainChange.write(grant, secret, paths)
         try listening.write(seeds: [call.address.description])
         DomainChange.stopNode(paths)
-        let node = try RunningNode(options.directories.value)
+        let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
-        let isReachable = isLinked ? try node.isReachable(within: 4) : nil
+        let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
         try DomainParticipation.resume(options.directories)
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
             aside: nil, states: StateMigration(paths), isLinked: isLinked, isReachable: isReachable,
             operates: isLinked && grant.issuer.names.contains(.everything)
                 && Join.waitForKeys(paths, within: 4),
-            manages: false, unit: NodeUnit(paths), isRenewal: true)
+            manages: false, unit: MeshNodeServiceUnit(paths), isRenewal: true)
         return options.json ? outcome.json : outcome.text
     }
 
@@ -261,7 +262,7 @@ private struct JoinReport {
     let isReachable: Bool?
     let operates: Bool
     let manages: Bool
-    let unit: NodeUnit
+    let unit: MeshNodeServiceUnit
     var isRenewal = false
     /// Whether the token makes this host a manager, but the inviter didn't admit it as one in time.
     var lacksRole: Bool = false
@@ -321,7 +322,7 @@ private struct JoinReport {
             lines.append(
                 "other hosts connect to port \(port)/tcp of this host: open it in any firewall")
         }
-        if let advice = unit.enable() { lines.append(advice) }
+        if let advice = unit.enableAtBoot() { lines.append(advice) }
         return CommandOutput(
             text: lines.map { Table.sanitized($0) + "\n" }.joined(), exitCode: exitCode, warning: warning)
     }

@@ -45,7 +45,7 @@ struct JoinCall {
                     "the trust domain of the host at \(address) does not match the token",
                     fix: "don't trust that host; create a new join token on the intended host")
             }
-            if let objection = grant.validationError(forIssuerKey: key, at: KeyFiles.now()) {
+            if let objection = grant.validationError(forIssuerKey: key, at: KeyFiles.nowInWholeSeconds()) {
                 throw CommandError(
                     "cannot join: the certificate that \(inviter) issued is invalid: \(objection)",
                     fix: "create a new join token")

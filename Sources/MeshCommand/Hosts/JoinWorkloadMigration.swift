@@ -39,7 +39,7 @@ struct JoinWorkloadMigration {
         let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
         var executor = PlanExecutor(directories.value)
         try executor.run(.change(.stop, WorkloadSelection(names, in: .host)))
-        try own.waitUntilEnded(managed)
+        try own.waitUntilInstancesExit(managed)
     }
 
     /// Restarts the stopped workloads that may run, and transfers them to the new domain if possible.

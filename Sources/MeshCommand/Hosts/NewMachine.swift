@@ -38,7 +38,7 @@ struct NewMachine {
         ]
     }
 
-    func closeConnection() { _ = try? ToolRun.run(host.commandLine(options: ["-O", "exit"])) }
+    func closeConnection() { _ = try? ExternalToolRun.run(host.commandLine(options: ["-O", "exit"])) }
 
     func report(_ step: String) {
         if !isQuiet { try? StandardOutput.write(Array((Table.sanitized("\(name): \(step)") + "\n").utf8)) }
@@ -46,14 +46,16 @@ struct NewMachine {
 
     /// Runs a script on the machine, and returns its `NAME=VALUE` output lines. Other lines, which a login may print, are ignored.
     @discardableResult
-    private func run(_ step: String, _ script: String, _ arguments: [String] = [], input: ToolRun.Pipe? = nil)
+    private func run(
+        _ step: String, _ script: String, _ arguments: [String] = [], input: ExternalToolRun.Pipe? = nil
+    )
         throws(CommandError)
         -> [String: String]
     {
-        let run: ToolRun = try ToolRun.run(
+        let run: ExternalToolRun = try ExternalToolRun.run(
             host.commandLine("\(NewMachine.prelude); \(script)", arguments), through: input)
         guard run.hasSucceeded else {
-            Notices.send(
+            UserNotices.send(
                 Table.sanitizedLines(run.errorOutput.filter { $0 != "\r" }.replacing("\r\n", with: "\n")))
             throw failure(of: step, run.status)
         }
@@ -86,7 +88,7 @@ struct NewMachine {
                 fix: "log in as root, or install mesh there first")
         }
         let file: OpenReleaseFile = try OpenReleaseFile(try release.file())
-        let upload = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+        let upload = ExternalToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             let next: () throws -> [UInt8] = file.chunkReader()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}
         }
@@ -126,7 +128,7 @@ struct NewMachine {
 
     func join(by token: String, as name: String?) throws {
         report("joining the domain")
-        let input = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+        let input = ExternalToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             _ = FileBytes.write(Array((token + "\n").utf8), to: pipe)
         }
         try run("the join", "lasting mesh join \"$@\"", name.map { ["--host", $0] } ?? [], input: input)

@@ -24,7 +24,7 @@ struct StateMigration {
 
     init(_ paths: MeshPaths) {
         self.paths = paths
-        directory = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
+        directory = "\(paths.state)/state.moved-\(KeyFiles.nowInWholeSeconds().seconds)"
     }
 
     /// Exports each state store to a file, while the host is still in its old domain. A store that can't be read, or that has

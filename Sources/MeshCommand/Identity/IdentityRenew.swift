@@ -20,7 +20,7 @@ struct IdentityRenew: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let instances = try Instance.named(workload, in: options.directories.paths)
+        let instances = try Instance.instances(matching: workload, in: options.directories.paths)
         var outcomes = InstanceOutcomes(json: options.json)
         for (instance, result) in zip(instances, CertificateRenewalRequest.send(instances)) {
             switch result {

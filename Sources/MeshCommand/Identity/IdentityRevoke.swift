@@ -45,8 +45,8 @@ struct IdentityRevoke: Command {
         let running = try Instance.all(in: paths)
         let guests: [GuestInstance] = GuestInstance.all(in: paths)
         let given = reason
-        let reason = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-            try PolicyGrammar.reason(given)
+        let reason = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.validatedReason(given)
         }
         var revocations: [PolicyRevocation] = []
         for text in subjects {
@@ -84,8 +84,8 @@ struct IdentityRevoke: Command {
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
-            return try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-                try PolicyGrammar.revocationSubject(kind, value, trustDomain: domain)
+            return try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+                try PolicyGrammar.parseRevocationSubject(kind: kind, value, trustDomain: domain)
             }
         }
         if let instance = [UInt8](hex: text).flatMap(InstanceID.init) { return .instance(instance) }
@@ -104,8 +104,8 @@ struct IdentityRevoke: Command {
                 return .instance(id)
             }
         }
-        return try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-            try PolicyGrammar.revocationSubject("identity", name, trustDomain: domain)
+        return try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.parseRevocationSubject(kind: "identity", name, trustDomain: domain)
         }
     }
 }

@@ -23,7 +23,8 @@ struct IdentityShow: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let instances = try workload.map { try Instance.named($0, in: paths) } ?? Instance.all(in: paths)
+        let instances =
+            try workload.map { try Instance.instances(matching: $0, in: paths) } ?? Instance.all(in: paths)
         let identities = IdentityReport.fetch(instances)
         let failures = identities.compactMap { identity -> String? in
             guard case .failure(let failure) = identity.report else { return nil }
@@ -52,7 +53,7 @@ struct IdentityShow: Command {
         for (instance, report) in known {
             let leaf = report["chain"].list.first ?? .null
             let isOverdue = report["renewal_overdue"].bool == true
-            table.add([
+            table.addRow([
                 instance.workload, instance.label, "\(leaf["life_used_percent"].integer ?? 0)%",
                 isOverdue ? "overdue" : report["next_renewal"].text ?? "-",
                 report["valid_until"].text ?? "-", report["executable"]["attested"].text ?? "-",
@@ -63,7 +64,7 @@ struct IdentityShow: Command {
 
     private static func detailsText(_ report: JSON) -> String {
         var facts = Table(["", ""])
-        func add(_ name: String, _ value: String?) { if let value { facts.add([name, value]) } }
+        func add(_ name: String, _ value: String?) { if let value { facts.addRow([name, value]) } }
         add("identity", report["identity"].text)
         add("instance", report["instance"].text)
         add(

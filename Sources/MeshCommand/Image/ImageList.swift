@@ -24,7 +24,7 @@ struct ImageList: Command {
         var table = Table(["IMAGE", "DIGEST", ">SIZE", ">AGE"])
         for image in images {
             let age = WallTime.currentSeconds() - Int(clamping: image.arrived / 1_000)
-            table.add([
+            table.addRow([
                 image.title, String(image.hash.prefix(12)), HumanReadable.bytes(Int(clamping: image.bytes)),
                 HumanReadable.duration(seconds: max(0, age)),
             ])

@@ -128,7 +128,7 @@ private struct UpdateRound {
         guard hosts.mayOperate(name) else {
             throw CommandError(
                 "not authorized to update the image: this host has no operator key for the workload",
-                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
         }
         let store = ImageStore(paths: paths)
         for image in try hosts.order(of: name)?.spec?.imageNames ?? [] where image.digest == nil {

@@ -7,7 +7,8 @@ extension RegistryLogin {
     init(asking user: String) throws(CommandError) {
         guard isatty(STDIN_FILENO) == 1 else {
             self.init(
-                user: user, password: try RegistryLogin.line(of: try FileContent.standardInput(atMost: 4_096))
+                user: user,
+                password: try RegistryLogin.line(of: try FileContent.readStandardInput(atMost: 4_096))
             )
             return
         }

@@ -22,7 +22,7 @@ enum LogTime {
     /// Parses a time, or a duration before `now`. A date without a zone is in UTC.
     static func parse(_ text: String, now: WallTime) -> WallTime? {
         if text.count >= 9, let seconds = UInt32(text) { return WallTime(seconds: Int64(seconds)) }
-        if let duration = (try? PolicyGrammar.duration(text))
+        if let duration = (try? PolicyGrammar.parseDuration(text))
             ?? (try? ConfigurationGrammar.parseDuration(text))
         {
             return WallTime(milliseconds: now.milliseconds - Int64(duration.milliseconds))

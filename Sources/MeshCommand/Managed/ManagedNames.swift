@@ -41,8 +41,10 @@ struct ManagedNames: ParsableArguments {
         let names: [String] = given.isEmpty ? [try projectPattern()] : given
         func refuseGuests(_ names: [String]) throws(CommandError) {
             guard
-                let guests = names.flatMap({ GuestInstance.named($0, in: options.directories.paths) })
-                    .runsInGuestError()
+                let guests = names.flatMap({
+                    GuestInstance.instances(matching: $0, in: options.directories.paths)
+                })
+                .runsInGuestError()
             else { return }
             throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
         }
@@ -85,7 +87,7 @@ struct ManagedNames: ParsableArguments {
             }
         }
         var executor = PlanExecutor(options.directories.value)
-        executor.outcomes.intruders = ReservedNamespace.userWorkloads(among: sources)
+        executor.outcomes.intruders = ReservedNamespace.userWorkloads(in: sources)
         var lifecycle: LifecycleOptions = lifecycle
         if change == .restart, domain != nil, let project = try? ProjectNames(runner.paths),
             selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
@@ -113,7 +115,7 @@ struct ManagedNames: ParsableArguments {
             }
             let meant = workloads.isEmpty ? group(name, among: sources) : workloads
             guard !meant.isEmpty else {
-                let near = Spelling.nearest(to: name, among: all.map(\.name))
+                let near = Spelling.closestMatch(to: name, in: all.map(\.name))
                 throw CommandError(
                     "no workload \"\(name)\" is managed here",
                     fix: near.map { "did you mean \($0)?" } ?? "run mesh ps to list managed workloads")
@@ -131,12 +133,12 @@ struct ManagedNames: ParsableArguments {
 
     /// Returns the workloads selected by a pattern such as `shop/*`, or by a file's path.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
-        let intruders = ReservedNamespace.userWorkloads(among: sources)
-        let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
+        let intruders = ReservedNamespace.userWorkloads(in: sources)
+        let sources = sources.filter { !$0.key.isHiddenFromListings(except: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard FileStatus(name) != nil else { return [] }
         let file: String = LogicalPath.absolute(name)
-        let spellings: [String] = [file, FilePath.resolved(name)]
+        let spellings: [String] = [file, FilePath.resolvingSymlinks(name)]
         let applied: [WorkloadName] = sources.filter {
             $0.value == spellings.first(where: sources.values.contains)
         }.map(\.key)

@@ -59,8 +59,8 @@ struct Ps: Command, ServiceCommand {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var answer: CommandOutput = try report().failing(
-            by: HostMembership.problem(options.directories.paths))
+        var answer: CommandOutput = try report().markedFailed(
+            by: HostMembership.membershipProblem(options.directories.paths))
         if !options.json { answer.warning += ProjectChecks.lostCheckoutNotes(options.directories.paths) }
         return answer
     }
@@ -73,8 +73,10 @@ struct Ps: Command, ServiceCommand {
             let works = try hosts.placedWorkloads().works
             let intruders = ReservedNamespace.userWorkloads(among: works)
             let list = DomainOverview(
-                hosts: try hosts.allHosts(), waiting: try PendingWorkload.all(hosts),
-                stopped: works.filter { !$0.shouldRun && !$0.workload.isHidden(besides: intruders) }.map(
+                hosts: try hosts.allHosts(), waiting: try WaitingWorkload.all(hosts),
+                stopped: works.filter {
+                    !$0.shouldRun && !$0.workload.isHiddenFromListings(except: intruders)
+                }.map(
                     \.workload),
                 intruders: intruders)
             return CommandOutput(

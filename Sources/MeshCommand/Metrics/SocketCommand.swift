@@ -29,7 +29,7 @@ struct SocketCommand: Command {
     static let pathBytesMaximum: Int = 107
 
     func makeOutput() throws -> CommandOutput {
-        let named: [Instance] = try Instance.named(workload, in: options.directories.paths)
+        let named: [Instance] = try Instance.instances(matching: workload, in: options.directories.paths)
         // Prefer instances that aren't draining. A draining instance's program has exited, but its sidecar may still run
         // alongside the replacement.
         let instances: [Instance] = named.allSatisfy(\.isDraining) ? named : named.filter { !$0.isDraining }

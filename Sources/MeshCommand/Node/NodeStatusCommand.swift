@@ -40,8 +40,8 @@ struct NodeStatusCommand: Command {
 
     private static func text(_ status: NodeStatus) -> String {
         var table = Table(["NODE", ">COUNT"])
-        table.add(["process", "\(status.processID)"])
-        for (name, count) in counts(status) { table.add([name, "\(count)"]) }
+        table.addRow(["process", "\(status.processID)"])
+        for (name, count) in counts(status) { table.addRow([name, "\(count)"]) }
         let problem = status.configurationProblem
         let internet = status.internet?.summaryLine ?? ""
         return table.text + internet
@@ -50,7 +50,7 @@ struct NodeStatusCommand: Command {
 
     private static func json(_ status: NodeStatus) -> JSON {
         let members = counts(status).map { JSON.Member(key: $0.key, value: .number("\($0.value)")) }
-        return JSON.object(members).adding([
+        return JSON.object(members).addingMembers([
             "running": .bool(true), "pid": .number(Int(status.processID)),
             "configuration_problem": .text(status.configurationProblem),
             "reachable": status.isReachable.map { .bool($0) } ?? .null,

@@ -38,7 +38,7 @@ struct Page: ParsableCommand {
             StandardError.write(
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")
         }
-        RunnerClient.forbidStart()
+        RunnerClient.forbidStartingRunner()
         let site = StatusPageRouter(access: access, directories: options.directories.value)
         mesh_release_start_memory()
         HTTPServer(listener: listener).serveRequests { request, _ in site.respond(to: request) }

@@ -38,7 +38,7 @@ struct Ping: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let instances =
-            try from.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
+            try from.map { (name) throws(CommandError) in try Instance.instances(matching: name, in: paths) }
             ?? Instance.all(in: paths)
         let askers = instances.compactMap { instance in
             qualifiedTarget(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }

@@ -57,30 +57,32 @@ struct PingReport {
         guard isReached else { return Table.sanitized(head + unreachableReason) + "\n" }
         var facts = Table(["", ""])
         let session = told["session"]
-        facts.add([
+        facts.addRow([
             "path",
             paths.text(
                 session["path"].text, told["endpoint"].text, obstacle: session["obstacle"].text,
                 isOwnCall: session["dialled_by"].text == "self"),
         ])
-        facts.add(["session", sessionText(session)])
+        facts.addRow(["session", sessionText(session)])
         if let keys = session["key_agreement"].text {
-            facts.add([
+            facts.addRow([
                 "keys", keys == "X25519" ? "X25519 only; ML-KEM-768 needs OpenSSL 3.5 at both ends" : keys,
             ])
         }
         if told["unsealed"].bool == true {
-            facts.add(["bytes", "sent over TCP stay inside this host's kernel, and aren't encrypted there"])
+            facts.addRow([
+                "bytes", "sent over TCP stay inside this host's kernel, and aren't encrypted there",
+            ])
         }
-        facts.add([
+        facts.addRow([
             "peer",
             "\(session["peer_instance"].text?.prefix(8) ?? "?"), version \(session["peer_version"].text ?? "?"), "
                 + "certificate until \(session["peer_certificate_not_after"].text ?? "?")",
         ])
-        facts.add(["round trip", roundTripSummary])
+        facts.addRow(["round trip", roundTripSummary])
         for (title, key) in [("may call", "verdicts"), ("is called at", "accepts")] {
             for port in told[key].list {
-                facts.add([
+                facts.addRow([
                     title,
                     "\(port["port"].integer ?? 0)/\(port["protocol"].text ?? "?") \(port["verdict"].text ?? "?") "
                         + "(\(port["rule"].text ?? "?"))",
@@ -107,7 +109,7 @@ struct PingReport {
             json.integer.map { HumanReadable.milliseconds(microseconds: $0) + " ms" } ?? "-"
         }
         for one in connected + others {
-            table.add([
+            table.addRow([
                 String((one["instance"].text ?? "?").prefix(8)), one["host"].text ?? "-",
                 one["zone"].text ?? "-", one["version"].text ?? "-", time(one["round_trip_us"]),
                 time(one["latency_us"]), one["taken"].integer.map(String.init) ?? "-",
@@ -152,7 +154,7 @@ struct PingReport {
 
     var json: JSON {
         told.isObject
-            ? told.adding([
+            ? told.addingMembers([
                 "instance": .text(instance.id), "reached": .bool(isReached),
                 "loses_large_packets": .bool(losesLargePackets),
                 "round_trips_us": .list(roundTrips.map(JSON.number)),

@@ -12,24 +12,24 @@ import Workloads
 struct DomainOverview {
     let hosts: [DomainHosts.Host]
     /// The workloads that no responding host runs.
-    let waiting: [PendingWorkload]
+    let waiting: [WaitingWorkload]
     let stopped: [WorkloadName]
     /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespace`.
     var intruders: Set<WorkloadName> = []
 
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
-        for (slot, host, claim) in assignments where !slot.workload.isHidden(besides: intruders) {
-            workloads.add([slot.description, host.hostStatus.host, DomainOverview.state(claim, host)])
+        for (slot, host, claim) in assignments where !slot.workload.isHiddenFromListings(except: intruders) {
+            workloads.addRow([slot.description, host.hostStatus.host, DomainOverview.state(claim, host)])
         }
         for work in unassignedWorkloads {
-            workloads.add([work.workload.description, work.home.isEmpty ? "-" : work.home, "waits"])
+            workloads.addRow([work.workload.description, work.home.isEmpty ? "-" : work.home, "waits"])
         }
-        for name in stopped { workloads.add([name.description, "-", "stopped"]) }
+        for name in stopped { workloads.addRow([name.description, "-", "stopped"]) }
         var machines = Table(["HOST", "STATE", ">RUNS", ">MEMORY", ">PROCESSORS", "LABELS"])
         for host in hosts {
             let hostStatus = host.hostStatus
-            machines.add([
+            machines.addRow([
                 hostStatus.host, host.isAlive ? hostStatus.duty.rawValue : "doesn't answer",
                 "\(hostStatus.instanceCount)",
                 "\(hostStatus.capacity.memory >> 20) MiB", "\(hostStatus.capacity.processors / 1000)",
@@ -47,7 +47,7 @@ struct DomainOverview {
     }
 
     /// The waiting workloads that no host lists as assigned, not even an unresponsive one.
-    private var unassignedWorkloads: [PendingWorkload] {
+    private var unassignedWorkloads: [WaitingWorkload] {
         let claimed = Set(assignments.map { $0.0.workload })
         return waiting.filter { !claimed.contains($0.workload) }
     }

@@ -15,12 +15,12 @@ enum DomainParticipation {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else { return }
         let takesPart = try runner.isInDomain()
         if takesPart {
-            let names = [WorkloadName.domainStore] + (try ImageHost.managedServers(runner))
-            for name in names { _ = try runner.ask(.forget(name)) }
-            try DomainHosts(own: runner).waitUntilEnded(names)
+            let names = [WorkloadName.domainStore] + (try ImageServerWorkload.managedImageServers(runner))
+            for name in names { _ = try runner.sendRequest(.forget(name)) }
+            try DomainHosts(own: runner).waitUntilInstancesExit(names)
         }
         // If the host was removed from the domain, wait until it has stopped its programs, which may still be in progress.
-        let isDismissed = HostMembership.dismissal(runner.paths) != nil
+        let isDismissed = HostMembership.exclusionReason(runner.paths) != nil
         if isDismissed {
             try runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000) {
                 () throws(CommandError) in
@@ -34,7 +34,9 @@ enum DomainParticipation {
     /// agent exits with them, as it isn't needed outside a domain.
     private static func terminateCarriers(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
-            let carriers = try Instance.all(in: paths).filter { HostSocket.isHelperWorkload($0.workload) }
+            let carriers = try Instance.all(in: paths).filter {
+                HostAgentSocketProvider.isHelperWorkload($0.workload)
+            }
             guard !carriers.isEmpty else { return }
             for launcher in carriers.compactMap({ $0.report["launcher_pid"].integer }) where launcher > 1 {
                 kill(pid_t(clamping: launcher), SIGTERM)
@@ -49,7 +51,7 @@ enum DomainParticipation {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()
             where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {
-                _ = try? runner.ask(.restart(row.slot))
+                _ = try? runner.sendRequest(.restart(row.slot))
             }
         }
         startParticipating(directories)
@@ -61,14 +63,14 @@ enum DomainParticipation {
         guard DomainHosts.canJoinDeployments(directories.paths) else { return }
         do {
             let runner = try RunnerClient.connectOrStart(directories.value)
-            _ = try runner.ask(.takePart)
-            ImageHost.startServer(runner)
+            _ = try runner.sendRequest(.takePart)
+            ImageServerWorkload.startServer(runner)
         } catch {
             return StandardError.write(
                 "warning: this host accepts no workloads from its domain until the next mesh apply here: "
                     + "\(error)\n")
         }
-        if let advice = RunnerBootUnit().enable() { StandardError.write("note: \(advice)\n") }
+        if let advice = RunnerBootUnit().enableAtBoot() { StandardError.write("note: \(advice)\n") }
     }
 }
 

@@ -69,23 +69,25 @@ struct Drain: Command {
 
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        if try off || HostDuty.isDeclaredOff(host, hosts) { return try declareHostOff(hosts) }
+        if try off || HostStatusLookup.isDeclaredOff(host, hosts) { return try declareHostOff(hosts) }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = ContainerLayerData.all(on: host, options.directories.paths)
         for name in unchecked {
-            Notices.send(Table.sanitized("warning: " + ContainerLayerData.uncheckedWarning(on: name)) + "\n")
+            UserNotices.send(
+                Table.sanitized("warning: " + ContainerLayerData.uncheckedWarning(on: name)) + "\n")
         }
         for (_, files) in found {
             let line: String =
                 "warning: \(files.workload) cannot move its own files in \(files.directory); if it "
                 + "moves, they are set aside on \(host) (mesh volume list); to keep them with the "
                 + "service, add to its volumes: - NAME:\(files.directory)"
-            Notices.send(Table.sanitized(line) + "\n")
+            UserNotices.send(Table.sanitized(line) + "\n")
         }
-        var answer = try HostDuty.set(host, .drained, options)
+        var answer = try HostStatusLookup.set(host, .drained, options)
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
-            try HostDuty.isAlive(host, hosts) ? try HomeHostDrain.drain(host, besides: ejected, hosts) : []
+            try HostStatusLookup.isAlive(host, hosts)
+            ? try HomeHostDrain.drain(host, besides: ejected, hosts) : []
         failures += ejected.sorted().map {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
@@ -104,8 +106,8 @@ struct Drain: Command {
     /// data as outdated. Returns none unless this is the drained host, because no other host records an ejection.
     private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
         let paths: MeshPaths = hosts.runner.paths
-        guard host == ImageHost.ownName(paths) else { return [] }
-        let stopped: [VolumeGroup] = try hosts.groups().filter {
+        guard host == ImageServerWorkload.localHostName(paths) else { return [] }
+        let stopped: [VolumeGroup] = try hosts.volumeGroups().filter {
             $0.home == host && $0.members.allSatisfy(\.isStopped)
         }
         return Set(stopped.map(\.namespace)).filter { KnownProjects(paths).notes(on: $0).isEjected }
@@ -117,8 +119,9 @@ struct Drain: Command {
     private func waitForWorkloadsToLeave(_ hosts: DomainHosts) throws -> [String] {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var told: Set<String> = []
-        return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
-            let left = try HostDuty.remainingWorkloads(on: host, hosts)
+        return try hosts.runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
+            () throws -> [String]? in
+            let left = try HostStatusLookup.remainingWorkloads(on: host, hosts)
             if left.isEmpty { return [] }
             let view = try hosts.placerSnapshot()
             func waits(_ name: WorkloadName) -> [DisruptionBudgetWait] {
@@ -129,8 +132,10 @@ struct Drain: Command {
                 StandardError.write("mesh: \(Table.sanitized(wait))\n")
             }
             let once = Set(
-                try HostDuty.hostStatus(of: host, hosts).assignments.filter { $0.value.flags.contains(.once) }
-                    .keys.map(\.workload))
+                try HostStatusLookup.hostStatus(of: host, hosts).assignments.filter {
+                    $0.value.flags.contains(.once)
+                }
+                .keys.map(\.workload))
             let stuck = left.filter { name in
                 once.contains(name) || waits(name).contains(where: \.isPermanent)
                     || !view.placementReports(for: name).contains { $0.host != host && $0.runsOrCouldRun }
@@ -153,7 +158,7 @@ struct Drain: Command {
                 return "\(name) stays on \(host): \(why)"
             }
             let advice = "If \(host) is permanently off: mesh hosts drain \(host) --off"
-            return try reasons + (HostDuty.isAlive(host, hosts) ? [] : [advice])
+            return try reasons + (HostStatusLookup.isAlive(host, hosts) ? [] : [advice])
         }
     }
 
@@ -166,7 +171,7 @@ struct Drain: Command {
 
     /// Returns a message for each volume group that is still stored on the drained host, whether or not its services are running.
     private func remainingDataMessages(_ hosts: DomainHosts) throws -> [String] {
-        try hosts.groups().filter { hosts.scope == .host || $0.home == host }.map {
+        try hosts.volumeGroups().filter { hosts.scope == .host || $0.home == host }.map {
             "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
         }
     }
@@ -176,7 +181,7 @@ struct Drain: Command {
     /// - Parameter before: the host's status before the drain.
     private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
         let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
-            try HostDuty.assignedWorkloads(of: host, hosts))
+            try HostStatusLookup.assignedWorkloads(of: host, hosts))
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
@@ -190,11 +195,12 @@ struct Drain: Command {
         guard !unseen.isEmpty else { return lines }
         // Wait two heartbeats for the drained host's status. This host lacks these images, so it can't tell which volumes they declare.
         sleep(2)
-        let aside = try HostDuty.hostStatus(of: host, hosts).volumes.subtracting(before.volumes).filter {
-            volume in
-            volume.contains("@") && !volume.contains("_files@")
-                && unseen.contains { volume.hasPrefix("\($0.workload)_") }
-        }
+        let aside = try HostStatusLookup.hostStatus(of: host, hosts).volumes.subtracting(before.volumes)
+            .filter {
+                volume in
+                volume.contains("@") && !volume.contains("_files@")
+                    && unseen.contains { volume.hasPrefix("\($0.workload)_") }
+            }
         return lines
             + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
     }
@@ -203,7 +209,7 @@ struct Drain: Command {
         // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
         // declared off earlier.
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {
-            try HostDuty.requireKnown(host, hosts)
+            try HostStatusLookup.requireKnownHost(host, hosts)
         }
         try LostHostFailover.requireHostIsDown(host, hosts)
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
@@ -213,7 +219,7 @@ struct Drain: Command {
         let services: [WorkloadName] = try LostHostFailover.services(of: host, hosts)
         var (begun, failures) = try lost.declareLost(isConfirmed: yes, hosts)
         failures += try LostHostFailover.awaitStart(of: services, besides: host, hosts)
-        let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
+        let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
         let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {
             let facts: JSON = .object([

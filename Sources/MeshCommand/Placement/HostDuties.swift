@@ -19,7 +19,7 @@ struct Cordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func makeOutput() throws -> CommandOutput { try HostDuty.set(host, .cordoned, options) }
+    func makeOutput() throws -> CommandOutput { try HostStatusLookup.set(host, .cordoned, options) }
 }
 
 struct Uncordon: Command {
@@ -31,7 +31,7 @@ struct Uncordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func makeOutput() throws -> CommandOutput { try HostDuty.set(host, .open, options) }
+    func makeOutput() throws -> CommandOutput { try HostStatusLookup.set(host, .open, options) }
 }
 
 struct Label: Command {
@@ -51,7 +51,7 @@ struct Label: Command {
 
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        try HostDuty.requireKnown(host, hosts)
+        try HostStatusLookup.requireKnownHost(host, hosts)
         var changes: [(name: String, value: String?)] = []
         for label in labels {
             let parts = label.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
@@ -70,7 +70,7 @@ struct Label: Command {
             }
             changes.append((parts[0], parts[1].isEmpty ? nil : parts[1]))
         }
-        let known: [String: String] = try hosts.changeHost(host) { settings in
+        let known: [String: String] = try hosts.changeHostSettings(host) { settings in
             for (name, value) in changes { settings.labels[name] = value }
         }.labels
         let text = known.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
@@ -80,15 +80,15 @@ struct Label: Command {
     }
 }
 
-extension HostDuty {
+extension HostStatusLookup {
     /// Sets a host's scheduling status, and waits up to five seconds for the host to confirm it.
     static func set(_ name: String, _ duty: HostStatus.SchedulingStatus, _ options: ReportOptions) throws
         -> CommandOutput
     {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         // This change also readmits a host that was declared off while it was only unreachable.
-        try HostDuty.requireKnown(name, hosts)
-        try hosts.changeHost(name) { $0.duty = duty.rawValue }
+        try HostStatusLookup.requireKnownHost(name, hosts)
+        try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {
             try hosts.allHosts().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }

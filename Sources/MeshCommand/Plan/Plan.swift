@@ -60,7 +60,7 @@ enum PlanReport {
         var text = PlanReport.text(applied)
         guard problems.isEmpty else {
             return CommandOutput(
-                text: SecretSources.masked(text) + "\n"
+                text: SecretCommandRunner.masked(text) + "\n"
                     + problems.map { Table.sanitized("\($0.file ?? ""): refused: \($0.error)") + "\n" }
                     .joined(),
                 exitCode: exitCode)
@@ -77,14 +77,14 @@ enum PlanReport {
         }
         let limits =
             HostLimits.notes(on: applied.workloads.map(\.configuration))
-            + TakeoverReport.notes(on: places, project.paths) + applied.warnings
+            + TakeoverReport.planNotes(for: places, project.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.sanitized($0) + "\n" }.joined() }
-        return CommandOutput(text: SecretSources.masked(text), exitCode: exitCode)
+        return CommandOutput(text: SecretCommandRunner.masked(text), exitCode: exitCode)
     }
 
     /// Returns problems for workloads in mesh's reserved namespace, and for workloads whose schedule can't be evaluated on this host.
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
-        ReservedNamespace.problems(of: applied.workloads)
+        ReservedNamespace.namespaceViolations(in: applied.workloads)
             + applied.workloads.compactMap { workload in
                 AppliedSchedules.timeZoneError(of: workload.configuration).map {
                     ConfigurationProblem(
@@ -137,7 +137,7 @@ enum PlanReport {
             var table = Table([">LINE", "KEY", "WHAT BECOMES OF IT"])
             let own = findings.filter { $0.file == file && isShown($0) }
             for finding in own.sorted(by: { $0.line < $1.line }) {
-                table.add(["\(finding.line)", finding.key, wording(finding.fate)])
+                table.addRow(["\(finding.line)", finding.key, wording(finding.fate)])
             }
             text += (files.count > 1 ? Table.sanitized(file) + "\n" : "") + table.text + "\n"
         }
@@ -183,7 +183,7 @@ enum PlanReport {
                 $0.target.namespace == configuration.workload.namespace
                     ? $0.target.name : $0.target.description
             }
-            table.add([
+            table.addRow([
                 configuration.workload.description, list(calls), list(configuration.egress.map(\.spelling)),
                 list(configuration.publish.map(\.spelling)),
             ])

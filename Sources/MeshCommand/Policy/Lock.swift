@@ -29,11 +29,11 @@ struct Lock: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let pattern = try PolicyGrammar.patternArgument(identity, paths)
-        let (duration, text) = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-            (try PolicyGrammar.duration(ttl), try PolicyGrammar.reason(reason))
+        let (duration, text) = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            (try PolicyGrammar.parseDuration(ttl), try PolicyGrammar.validatedReason(reason))
         }
         var draft = try PolicyDraft(following: paths)
-        let until = KeyFiles.now() + duration
+        let until = KeyFiles.nowInWholeSeconds() + duration
         draft.document.locks.removeAll { $0.pattern == pattern }
         draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
         let known = KnownNames(paths, try Instance.all(in: paths))
@@ -85,8 +85,8 @@ struct Unlock: Command {
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
     static func patternArgument(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
-        try withUsageError { () throws(ConfigurationError) in
-            try pattern(
+        try mappingToUsageError { () throws(ConfigurationError) in
+            try parseIdentityPattern(
                 text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.trustDomainName(paths))
         }
     }

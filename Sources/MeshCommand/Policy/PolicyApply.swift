@@ -65,10 +65,10 @@ extension CompiledPolicyFile {
     /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
     /// - Returns: notes about the entries that were kept.
     mutating func inherit(_ paths: MeshPaths, replaces: Bool) throws(CommandError) -> [String] {
-        guard let current = PolicyDocument.merged(try StoredPolicies.all(paths)) else { return [] }
-        guard replaces else { return carryOver(from: current, at: KeyFiles.now()) }
-        let now: WallTime = KeyFiles.now()
-        let tokens: [SharedGuestToken] = try GuestTokenStore.tokens(paths).filter {
+        guard let current = PolicyDocument.merged(try StoredPolicies.allPolicies(paths)) else { return [] }
+        guard replaces else { return carryOver(from: current, at: KeyFiles.nowInWholeSeconds()) }
+        let now: WallTime = KeyFiles.nowInWholeSeconds()
+        let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths).filter {
             $0.mayHaveGuests(at: now)
         }
         return keepCancellations(of: tokens, from: current)

@@ -45,13 +45,13 @@ struct PolicyBeacon: ParsableCommand {
         let signer = SigningKeyPair(seed: try KeyFiles.readKey(key ?? paths.policyKeyFile))
         try requireKeyInPolicy(signer.publicKey, paths)
         var sent: UInt64 = 0
-        var link = try PolicyLink(paths)
+        var link = try PolicyUploader(paths)
         while true {
             let beacon = FreshnessBeacon.signedBeaconBytes(
                 of: files.bundle.id, at: WallTime.current(), by: signer)
             var isTaken = try link?.send(beacon: beacon) ?? false
             if !isTaken {
-                link = try PolicyLink(paths)
+                link = try PolicyUploader(paths)
                 isTaken = try link?.send(beacon: beacon) ?? false
             }
             // Keep going if the node has exited, because the next node needs beacons too.
@@ -64,7 +64,7 @@ struct PolicyBeacon: ParsableCommand {
 
     /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
     private func requireKeyInPolicy(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
-        guard let policy = try StoredPolicies.read(paths) else { return }
+        guard let policy = try StoredPolicies.currentPolicy(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
                 "the current policy doesn't list the key \(key.keyID.hex) in freshness, "

@@ -39,13 +39,14 @@ struct PolicyChanges {
     init(
         to given: CompiledPolicyFile, _ paths: MeshPaths, replaces: Bool = false
     ) throws(CommandError) {
-        let current = try StoredPolicies.read(paths)
+        let current = try StoredPolicies.currentPolicy(paths)
         var file = given
         _ = try file.inherit(paths, replaces: replaces)
         let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.placeholderDomainID
         try self.init(
             from: current,
-            to: file.document(of: domain, epoch: (current?.head.epoch ?? 0) + 1, at: KeyFiles.now()), paths)
+            to: file.document(
+                of: domain, epoch: (current?.head.epoch ?? 0) + 1, at: KeyFiles.nowInWholeSeconds()), paths)
     }
 
     /// Computes the changes from having no policy to the current policy.
@@ -66,7 +67,7 @@ struct PolicyChanges {
         }
         let before = current.map(CompiledPolicy.init)
         let after = compiled
-        let now = PolicyClockReadings(KeyFiles.now())
+        let now = PolicyClockReadings(KeyFiles.nowInWholeSeconds())
         simulatePairs(before, after, now)
         simulateLiveFlows(instances, after, now)
     }

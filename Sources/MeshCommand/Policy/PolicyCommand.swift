@@ -40,6 +40,6 @@ struct PolicyFileArgument: ParsableArguments {
         let ownKey = (try? PolicyKey.installed(paths))?.key.publicKey
         return try PolicyCompiler.compile(
             bytes, file: file, trustDomain: TrustFiles.trustDomainName(paths), ownKey: ownKey,
-            at: KeyFiles.now())
+            at: KeyFiles.nowInWholeSeconds())
     }
 }

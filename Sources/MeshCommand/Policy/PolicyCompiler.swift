@@ -89,7 +89,7 @@ struct PolicyCompiler {
         _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownKey: SigningPublicKey? = nil,
         at now: WallTime
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
-        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
             compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in try compiler.read(bytes) }
             compiler.checkConsistency()
@@ -115,8 +115,8 @@ struct PolicyCompiler {
     }
 
     private mutating func read(_ bytes: [UInt8]) throws(ConfigurationProblem) {
-        let root = try YAMLDocument.read(
-            bytes, atMost: Limits.policyBytesMaximum, beginning: "mesh-policy: 1")
+        let root = try YAMLDocument.parse(
+            bytes, atMost: Limits.policyBytesMaximum, expectedFirstLine: "mesh-policy: 1")
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
                 line: root.line, "the file contains \(root.isNull ? "no value" : root.errorDescription)",
@@ -134,8 +134,8 @@ struct PolicyCompiler {
         }
         for pair in pairs.dropFirst() {
             collectingErrors { (compiler) throws(ConfigurationProblem) in
-                let key = try ConfigurationCompiler.uniqueKeys(
-                    [pair], known: PolicyCompiler.keys, what: "a policy")
+                let key = try ConfigurationCompiler.valuesByUniqueKey(
+                    [pair], knownKeys: PolicyCompiler.keys, context: "a policy")
                 for (key, value) in key { try compiler.parseKey(key, value) }
             }
         }
@@ -144,16 +144,16 @@ struct PolicyCompiler {
     private mutating func parseKey(_ key: String, _ value: YAMLValue) throws(ConfigurationProblem) {
         switch key {
         case "mode":
-            policy.mode = try PolicyGrammar.choice(value, "mode", PolicyDocument.Mode.allCases, \.name)
+            policy.mode = try PolicyGrammar.parseChoice(value, "mode", PolicyDocument.Mode.allCases, \.name)
         case "unmatched":
-            policy.unmatched = try PolicyGrammar.choice(
+            policy.unmatched = try PolicyGrammar.parseChoice(
                 value, "unmatched", PolicyDocument.UnmatchedFlowAction.allCases, \.name)
         case "discover":
-            policy.discovery = try PolicyGrammar.choice(
+            policy.discovery = try PolicyGrammar.parseChoice(
                 value, "discover", PolicyDocument.HostDiscoveryMode.allCases, \.name)
         case "freshness": try parseFreshness(value)
         case "rules":
-            let items = try PolicyGrammar.items(
+            let items = try PolicyGrammar.requireList(
                 value, key, example: "{deny: {from: guest/*}}", atMost: Limits.policyRulesMaximum)
             for item in items {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
@@ -164,7 +164,7 @@ struct PolicyCompiler {
                 }
             }
         case "revoke":
-            let items = try PolicyGrammar.items(
+            let items = try PolicyGrammar.requireList(
                 value, key, example: "{identity: shop/web}", atMost: Limits.policyRevocationsMaximum)
             for item in items {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
@@ -172,7 +172,7 @@ struct PolicyCompiler {
                 }
             }
         case "locks":
-            let items = try PolicyGrammar.items(
+            let items = try PolicyGrammar.requireList(
                 value, key, example: "{identity: shop/web, ttl: 10m}", atMost: Limits.policyLocksMaximum)
             for item in items {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
@@ -233,12 +233,13 @@ extension PolicyCompiler {
                 line: value.line, "freshness must be a mapping, not \(value.errorDescription)",
                 fix: "write \(example)")
         }
-        let values = try ConfigurationCompiler.uniqueKeys(pairs, known: ["keys"], what: "freshness")
+        let values = try ConfigurationCompiler.valuesByUniqueKey(
+            pairs, knownKeys: ["keys"], context: "freshness")
         guard let keys = values["keys"] else {
             throw ConfigurationProblem(
                 line: value.line, "freshness has no keys", fix: "write \(example)")
         }
-        let items = try PolicyGrammar.items(
+        let items = try PolicyGrammar.requireList(
             keys, "keys", example: "self", atMost: Limits.policyFreshnessKeysMaximum)
         for item in items {
             collectingErrors { (compiler) throws(ConfigurationProblem) in
@@ -248,7 +249,7 @@ extension PolicyCompiler {
     }
 
     private func freshnessKey(_ item: YAMLValue) throws(ConfigurationProblem) -> SigningPublicKey {
-        let text = try ConfigurationCompiler.text(item, "keys")
+        let text = try ConfigurationCompiler.requireString(item, "keys")
         if text == "self" {
             guard let ownKey else {
                 throw ConfigurationProblem(
@@ -267,8 +268,9 @@ extension PolicyCompiler {
 
     private func revocation(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyRevocation {
         let kinds = ["identity", "instance", "issuer", "serial"]
-        let values = try PolicyGrammar.mapping(
-            item, known: kinds + ["reason"], what: "an entry of revoke", example: "{identity: shop/web}")
+        let values = try PolicyGrammar.requireMapping(
+            item, knownKeys: kinds + ["reason"], context: "an entry of revoke",
+            example: "{identity: shop/web}")
         let given = kinds.compactMap { kind in values[kind].map { (kind, $0) } }
         guard given.count == 1, let (kind, value) = given.first else {
             throw ConfigurationProblem(
@@ -276,30 +278,32 @@ extension PolicyCompiler {
                 "an entry of revoke specifies \(given.isEmpty ? "nothing" : "several things")",
                 fix: "specify exactly one of identity, instance, issuer or serial")
         }
-        let text = try ConfigurationCompiler.text(value, kind)
+        let text = try ConfigurationCompiler.requireString(value, kind)
         return PolicyRevocation(
-            try value.withErrorLine { () throws(ConfigurationError) in
-                try PolicyGrammar.revocationSubject(kind, text, trustDomain: trustDomain)
+            try value.attachingLineToErrors { () throws(ConfigurationError) in
+                try PolicyGrammar.parseRevocationSubject(kind: kind, text, trustDomain: trustDomain)
             }, reason: try reason(values["reason"]))
     }
 
     private func lock(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyLock {
         let example = "{identity: shop/web, ttl: 10m}"
-        let values = try PolicyGrammar.mapping(
-            item, known: ["identity", "until", "ttl", "reason"], what: "an entry of locks", example: example)
+        let values = try PolicyGrammar.requireMapping(
+            item, knownKeys: ["identity", "until", "ttl", "reason"], context: "an entry of locks",
+            example: example)
         guard let identity = values["identity"] else {
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks has no identity", fix: "write \(example)")
         }
-        let pattern = try PolicyGrammar.pattern(identity, "identity", trustDomain: trustDomain)
+        let pattern = try PolicyGrammar.parseIdentityPattern(identity, "identity", trustDomain: trustDomain)
         let until: WallTime
         switch (values["until"], values["ttl"]) {
-        case (let value?, nil): until = try PolicyGrammar.time(value, "until")
+        case (let value?, nil): until = try PolicyGrammar.parseTime(value, "until")
         case (nil, let value?):
-            let text = try ConfigurationCompiler.text(value, "ttl")
+            let text = try ConfigurationCompiler.requireString(value, "ttl")
             until =
                 now
-                + (try value.withErrorLine { () throws(ConfigurationError) in try PolicyGrammar.duration(text)
+                + (try value.attachingLineToErrors { () throws(ConfigurationError) in
+                    try PolicyGrammar.parseDuration(text)
                 })
         default:
             throw ConfigurationProblem(
@@ -310,7 +314,9 @@ extension PolicyCompiler {
 
     private func reason(_ value: YAMLValue?) throws(ConfigurationProblem) -> String {
         guard let value else { return "" }
-        let text = try ConfigurationCompiler.text(value, "reason")
-        return try value.withErrorLine { () throws(ConfigurationError) in try PolicyGrammar.reason(text) }
+        let text = try ConfigurationCompiler.requireString(value, "reason")
+        return try value.attachingLineToErrors { () throws(ConfigurationError) in
+            try PolicyGrammar.validatedReason(text)
+        }
     }
 }

@@ -20,11 +20,11 @@ struct PolicyDraft {
     /// the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
-        held = try StoredPolicies.all(paths)
+        held = try StoredPolicies.allPolicies(paths)
         document =
             PolicyDocument.merged(held)
             ?? PolicyDocument(
-                trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.now(), mode: .enforce,
+                trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.nowInWholeSeconds(), mode: .enforce,
                 unmatched: .configs)
         updateIssueTime()
         removeExpiredEntries()
@@ -34,14 +34,14 @@ struct PolicyDraft {
     /// Starts from a policy file, which replaces the current policy's content.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
-        held = try StoredPolicies.all(paths)
+        held = try StoredPolicies.allPolicies(paths)
         let epoch = held.first?.head.epoch ?? 0
-        document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.now())
+        document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.nowInWholeSeconds())
         updateIssueTime()
     }
 
     private mutating func updateIssueTime() {
-        document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
+        document.issuedAt = held.reduce(KeyFiles.nowInWholeSeconds()) { max($0, $1.document.issuedAt) }
     }
 
     /// Removes expired locks and rules. They no longer affect decisions, and a new policy that contained them would be rejected.

@@ -37,7 +37,8 @@ struct PolicyKey {
         throw CommandError(
             problem ?? "this host has no policy key",
             fix: files.hasRootKey
-                ? "create one with \(subcommand)" : OperatingHosts.advice(paths, or: subcommand)
+                ? "create one with \(subcommand)"
+                : OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: subcommand)
         )
     }
 
@@ -65,7 +66,7 @@ struct PolicyKey {
 
     /// Returns this host's policy key pair, creating it if it is missing or was revoked.
     static func loadOrCreateKeyPair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
-        try KeyFiles.signingPair(at: paths.policyKeyFile, paths)
+        try KeyFiles.loadOrCreateSigningKey(at: paths.policyKeyFile, paths)
     }
 
     /// Returns why `certificate` isn't a valid policy key certificate for `key` in this domain, or nil if it is valid.
@@ -84,7 +85,7 @@ struct PolicyKey {
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
             return "the policy revokes it"
         }
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         if now >= certificate.notAfter { return "it has expired" }
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }

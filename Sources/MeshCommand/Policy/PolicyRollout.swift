@@ -34,10 +34,10 @@ struct PolicyRollout {
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
         let start = MonotonicTime.millisecondsExcludingSuspend()
-        waitsOnDisk = try !PolicyLink.send(policy, paths)
+        waitsOnDisk = try !PolicyUploader.send(policy, paths)
         // Check that the policy is on disk. A node writes a policy before confirming it, so a missing policy means that the write
         // failed.
-        if try !StoredPolicies.all(paths).contains(where: {
+        if try !StoredPolicies.allPolicies(paths).contains(where: {
             $0.head == policy.head || $0.head.epoch > policy.head.epoch
         }) {
             unwritten = paths.policyFile

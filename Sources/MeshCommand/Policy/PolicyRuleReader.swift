@@ -20,8 +20,8 @@ struct PolicyRuleReader {
     ///
     /// - Parameter number: the rule's zero-based index in its file, used to name a rule that has no name.
     func rule(_ item: YAMLValue, number: Int) throws(ConfigurationProblem) -> PolicyRule {
-        let values = try PolicyGrammar.mapping(
-            item, known: ["name", "allow", "deny"], what: "a rule", example: PolicyRuleReader.example)
+        let values = try PolicyGrammar.requireMapping(
+            item, knownKeys: ["name", "allow", "deny"], context: "a rule", example: PolicyRuleReader.example)
         let action: PolicyRule.Action
         let body: YAMLValue
         switch (values["allow"], values["deny"]) {
@@ -46,7 +46,7 @@ struct PolicyRuleReader {
     }
 
     private static func name(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
-        let text = try ConfigurationCompiler.text(value, "name")
+        let text = try ConfigurationCompiler.requireString(value, "name")
         guard text.utf8.count <= Limits.policyNameBytesMaximum else {
             throw ConfigurationProblem(
                 line: value.line, "the name of a rule has \(text.utf8.count) bytes",
@@ -57,8 +57,8 @@ struct PolicyRuleReader {
 
     private func parseConditions(_ rule: inout PolicyRule, _ body: YAMLValue) throws(ConfigurationProblem) {
         // A rule without conditions, such as `allow: {}`, matches everyone.
-        let values = try PolicyGrammar.mapping(
-            body, known: PolicyRuleReader.conditions, what: rule.action.name,
+        let values = try PolicyGrammar.requireMapping(
+            body, knownKeys: PolicyRuleReader.conditions, context: rule.action.name,
             example: "{from: guest/*, to: shop/*, ports: [8080]}")
         if let value = values["from"] { rule.from = try party(value, "from") }
         if let value = values["to"] { rule.to = try party(value, "to") }
@@ -66,8 +66,8 @@ struct PolicyRuleReader {
         try parseConditions(&rule.from, values)
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.ports(value) }
         if let value = values["protocol"] {
-            let text = try ConfigurationCompiler.text(value, "protocol")
-            rule.protocol = try value.withErrorLine { () throws(ConfigurationError) in
+            let text = try ConfigurationCompiler.requireString(value, "protocol")
+            rule.protocol = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseFlowProtocol(text)
             }
         }
@@ -75,7 +75,7 @@ struct PolicyRuleReader {
         if let value = values["channels"] { rule.channels = try PolicyRuleReader.channels(value, values) }
         if let value = values["requests"] {
             let texts: [String] = try PolicyRuleReader.texts(value, "requests")
-            rule.requests = try value.withErrorLine { () throws(ConfigurationError) in
+            rule.requests = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try RequestRule.parseList(texts)
             }
         }
@@ -117,8 +117,8 @@ struct PolicyRuleReader {
         guard case .mapping(let pairs) = value.content else {
             return PolicyRule.WorkloadMatcher(try patterns(value, key))
         }
-        let values = try ConfigurationCompiler.uniqueKeys(
-            pairs, known: ["name", "labels", "version", "digest", "self"], what: key)
+        let values = try ConfigurationCompiler.valuesByUniqueKey(
+            pairs, knownKeys: ["name", "labels", "version", "digest", "self"], context: key)
         var party = PolicyRule.WorkloadMatcher.anyone
         if let value = values["name"] { party.patterns = try patterns(value, "name") }
         try parseConditions(&party, values)
@@ -129,8 +129,8 @@ struct PolicyRuleReader {
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [IdentityPattern] {
         var patterns: [IdentityPattern] = []
-        for item in try PolicyGrammar.oneOrMore(value, key, atMost: Limits.policyListMaximum) {
-            patterns.append(try PolicyGrammar.pattern(item, key, trustDomain: trustDomain))
+        for item in try PolicyGrammar.requireOneOrMoreItems(value, key, atMost: Limits.policyListMaximum) {
+            patterns.append(try PolicyGrammar.parseIdentityPattern(item, key, trustDomain: trustDomain))
         }
         return patterns
     }
@@ -146,7 +146,9 @@ struct PolicyRuleReader {
         if let value = values["version"] { party.versions = try PolicyRuleReader.texts(value, "version") }
         if let value = values["digest"] {
             var digests: [[UInt8]] = []
-            for item in try PolicyGrammar.oneOrMore(value, "digest", atMost: Limits.policyListMaximum) {
+            for item in try PolicyGrammar.requireOneOrMoreItems(
+                value, "digest", atMost: Limits.policyListMaximum)
+            {
                 digests.append(try PolicyRuleReader.digest(item))
             }
             party.executables = digests
@@ -164,7 +166,7 @@ struct PolicyRuleReader {
     }
 
     private static func digest(_ item: YAMLValue) throws(ConfigurationProblem) -> [UInt8] {
-        let text = try ConfigurationCompiler.text(item, "digest")
+        let text = try ConfigurationCompiler.requireString(item, "digest")
         guard let digest = [UInt8](hex: text), digest.count == 32 else {
             throw ConfigurationProblem(
                 line: item.line, "digest contains \(item.errorDescription), which isn't a SHA-256 hash",
@@ -179,23 +181,23 @@ struct PolicyRuleReader {
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [String] {
         var texts: [String] = []
-        for item in try PolicyGrammar.oneOrMore(value, key, atMost: Limits.policyListMaximum) {
-            texts.append(try ConfigurationCompiler.text(item, key))
+        for item in try PolicyGrammar.requireOneOrMoreItems(value, key, atMost: Limits.policyListMaximum) {
+            texts.append(try ConfigurationCompiler.requireString(item, key))
         }
         return texts
     }
 
     private static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
-        if case .list = value.content { return try ConfigurationCompiler.ports(value) }
+        if case .list = value.content { return try ConfigurationCompiler.parsePorts(value) }
         return [try ConfigurationCompiler.parsePort(value)]
     }
 
     private static func window(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.TimeWindow {
-        let values = try PolicyGrammar.mapping(
-            value, known: ["from", "until", "daily"], what: "window", example: "{daily: 22:00-06:00}")
+        let values = try PolicyGrammar.requireMapping(
+            value, knownKeys: ["from", "until", "daily"], context: "window", example: "{daily: 22:00-06:00}")
         var window = PolicyRule.TimeWindow()
-        if let value = values["from"] { window.notBefore = try PolicyGrammar.time(value, "from") }
-        if let value = values["until"] { window.notAfter = try PolicyGrammar.time(value, "until") }
+        if let value = values["from"] { window.notBefore = try PolicyGrammar.parseTime(value, "from") }
+        if let value = values["until"] { window.notAfter = try PolicyGrammar.parseTime(value, "until") }
         if let value = values["daily"] { window.daily = try daily(value) }
         guard !window.isAlways else {
             throw ConfigurationProblem(
@@ -208,7 +210,7 @@ struct PolicyRuleReader {
     private static func daily(_ value: YAMLValue) throws(ConfigurationProblem)
         -> PolicyRule.TimeWindow.DailyPeriod
     {
-        let ends = try ConfigurationCompiler.text(value, "daily")
+        let ends = try ConfigurationCompiler.requireString(value, "daily")
             .split(separator: "-", omittingEmptySubsequences: false).map(minute)
         guard ends.count == 2, let start = ends[0], let end = ends[1], start != end, start < 1440 else {
             throw ConfigurationProblem(
@@ -241,8 +243,8 @@ extension PolicyGrammar {
         }
         var texts: [String: String] = [:]
         for pair in pairs {
-            let name = try ConfigurationCompiler.text(pair.key, key)
-            texts[name] = try ConfigurationCompiler.text(pair.value, name)
+            let name = try ConfigurationCompiler.requireString(pair.key, key)
+            texts[name] = try ConfigurationCompiler.requireString(pair.value, name)
         }
         guard texts.count <= Limits.policyListMaximum else {
             throw ConfigurationProblem(

@@ -20,7 +20,7 @@ struct PolicyShow: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let all = try StoredPolicies.all(paths)
+        let all = try StoredPolicies.allPolicies(paths)
         let held = all.validPolicies
         guard let policy = held.first, let document = PolicyDocument.merged(held) else {
             return CommandOutput(

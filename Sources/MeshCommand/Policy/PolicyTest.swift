@@ -45,7 +45,9 @@ struct PolicyTest: Command {
 
     private func verdict(_ from: String, _ to: String, _ changes: PolicyChanges) throws -> CommandOutput {
         let caller = try WorkloadName(argument: from)
-        guard case .workload(let callee, let port) = try Destination(parsing: to, namespace: caller.namespace)
+        guard
+            case .workload(let callee, let port) = try ExplainDestination(
+                parsing: to, namespace: caller.namespace)
         else {
             throw CommandError(
                 "\"\(to)\" is outside the mesh, where policies don't apply", fix: "see mesh explain",
@@ -59,7 +61,7 @@ struct PolicyTest: Command {
             for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuery.forFlow(
                     from: own, to: other, port, isInspected: changes.isInspected(port, of: callee))
-                let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.now()))
+                let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.nowInWholeSeconds()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }
         }

@@ -13,7 +13,7 @@ enum RequestRuleFeature {
 
     /// Names the other hosts that lack the feature.
     func hostsWithout(_ paths: MeshPaths) throws(CommandError) -> [String] {
-        try KnownHosts.read(paths).values
+        try KnownHosts.readSavedHosts(paths).values
             .filter { !$0.isOwn && !(self == .origins ? $0.readsWideSyntax : $0.enforcesRequestRules) }
             .map { "host \($0.name)" }
     }

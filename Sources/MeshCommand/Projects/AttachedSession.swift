@@ -55,7 +55,7 @@ struct AttachedSession {
     }
 
     func run() throws {
-        let signals: Int32 = InterceptedSignals.descriptor([SIGINT, SIGTERM])
+        let signals: Int32 = InterceptedSignals.makeSignalDescriptor([SIGINT, SIGTERM])
         let logs: pid_t? = shown.isEmpty ? nil : try followLogs()
         let waiter: pid_t? = request.abortsOnExit ? try startWaiter() : nil
         var polled: [Poll.Source] = [signals, (waiter ?? logs).map(mesh_pidfd_open) ?? -1].map(

@@ -135,7 +135,7 @@ struct ProjectRequest {
     /// Returns the command's files as absolute paths, including the default files that are found if none was specified.
     func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.CommandLineFiles {
         func whole(_ paths: [String]) -> [String] {
-            paths.map(UnitSearch.path).map { compose?.portablePath($0) ?? FilePath.resolved($0) }
+            paths.map(UnitSearch.path).map { compose?.portablePath($0) ?? FilePath.resolvingSymlinks($0) }
                 .filter { FileStatus($0)?.isCharacterDevice != true }
         }
         let found: [String] =

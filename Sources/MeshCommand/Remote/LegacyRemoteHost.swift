@@ -28,7 +28,7 @@ struct LegacyRemoteHost {
                 fix: "see mesh upgrade", exitCode: 64)
         }
         for path in project.sender.worldWritableBinds where request.installsFiles {
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized(
                     "warning: if \(path) is new on \(host.name), its earlier release gives it mode 0755")
                     + "\n")

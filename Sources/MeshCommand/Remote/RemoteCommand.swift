@@ -96,12 +96,13 @@ struct RemoteCommand {
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
-        var ssh = InputOfferSSHSession(offer)
+        var ssh = PeekedInputSSHSession(offer)
         let code: Int32 = try SSHHost.withoutLoginOutput {
             SSHHost.exitCode(
-                of: try ssh.run(sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
+                of: try ssh.runSSH(
+                    sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
         }
-        if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfLoss(on: host.name) }
+        if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfUndeliveredInput(on: host.name) }
         exit(code)
     }
 
@@ -170,8 +171,8 @@ struct RemoteCommand {
         var words: [String] = ["forward"] + (forward.identity.map { ["--as", $0] } ?? [])
         words += (forward.options.json ? ["--json"] : []) + forward.options.directories.arguments
         var options: [String] = []
-        let opened: [OpenedPort] = try forward.ports.map {
-            try OpenedPort(ForwardedPort(parsing: $0, namespace: "default"))
+        let opened: [ForwardedPortListener] = try forward.ports.map {
+            try ForwardedPortListener(ForwardedPort(parsing: $0, namespace: "default"))
         }
         // Choose remote ports below the kernel's ephemeral port range.
         let first = UInt16.random(in: 20_000..<32_000)

@@ -32,7 +32,7 @@ struct RemoteProject {
             named: try request.namedFiles(of: files.compose), words: words, runs: request.needsSecrets)
         if request.verb == .restart { sender.omitInitialBindContent() }
         self.sender = sender
-        for note in sender.notes { Notices.send(Table.sanitized(note) + "\n") }
+        for note in sender.notes { UserNotices.send(Table.sanitized(note) + "\n") }
     }
 
     /// Sends the project's read-only files before a restart, so that the restart picks up local edits as it would on a single machine.
@@ -45,7 +45,7 @@ struct RemoteProject {
             return
         }
         guard try HostInquiry.projects(of: host) != nil else {
-            return Notices.send(
+            return UserNotices.send(
                 "warning: \(host.name) has an earlier release, so only up -d sends edits of mounted files\n")
         }
         let code: Int32 = try RemoteProject(request, to: host, words: []).send()?.exitCode ?? 1
@@ -75,7 +75,7 @@ struct RemoteProject {
         let code: Int32 = host.exitCode(ofProcess: process)
         try sent?.get()
         if code == 64, sent == nil {
-            Notices.send("mesh: \(host.name) may have an earlier release; see mesh upgrade\n")
+            UserNotices.send("mesh: \(host.name) may have an earlier release; see mesh upgrade\n")
         }
         return code
     }

@@ -60,7 +60,7 @@ extension SSHHost {
     func exitCode(ofProcess process: pid_t) -> Int32 {
         let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
         if code == SSHHost.failureCode {
-            Notices.send("mesh: ssh to \(name) has failed; run the command again to complete it\n")
+            UserNotices.send("mesh: ssh to \(name) has failed; run the command again to complete it\n")
         }
         return code
     }

@@ -45,7 +45,7 @@ struct SSHHost {
                 exitCode: 64)
         }
         let search: String = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard let found = ProgramSearch.find("ssh", directory: ".", searchPath: search) else {
+        guard let found = ProgramSearch.findExecutable("ssh", directory: ".", searchPath: search) else {
             throw CommandError("ssh isn't installed", fix: "as root: apt install openssh-client")
         }
         program = found

@@ -167,7 +167,8 @@ struct PreparedRun {
     private func receiveFiles(of spec: WorkloadSpec) throws {
         if let path = spec.paths.first(where: { spec.requiresHostPath($0) && FileStatus($0) == nil }) {
             throw CommandError(
-                "\(path) is missing on \(ImageHost.ownName(paths) ?? "this host")", fix: "create it there")
+                "\(path) is missing on \(ImageServerWorkload.localHostName(paths) ?? "this host")",
+                fix: "create it there")
         }
         for file in spec.files {
             let path: String = paths.volumeDirectory(file.name, of: spec.workload.namespace)
@@ -183,7 +184,7 @@ struct PreparedRun {
         let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
         guard FileStatus(volume.directory) != nil else { return false }
         guard !isSent, let former = volume.linkTarget else { return true }
-        return FilePath.resolved(former + mount.subpath) == FilePath.resolved(path)
+        return FilePath.resolvingSymlinks(former + mount.subpath) == FilePath.resolvingSymlinks(path)
             || FileBytes.entryNames(inDirectory: path).isEmpty
     }
 

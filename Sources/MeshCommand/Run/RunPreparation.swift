@@ -80,7 +80,7 @@ final class RunPreparation: ProjectSource {
         }
         var executor = PlanExecutor(request.directories, source: self)
         try executor.run(try intent())
-        for note in executor.plan?.notes ?? [] { Notices.send(Table.sanitized(note) + "\n") }
+        for note in executor.plan?.notes ?? [] { UserNotices.send(Table.sanitized(note) + "\n") }
         guard let planned else { preconditionFailure("the plan of a run must end with its program") }
         return PreparedRun(
             planned, command: request.command, directories: request.directories,
@@ -91,7 +91,7 @@ final class RunPreparation: ProjectSource {
         let needs: [StartDependency] = workload.configuration.needs
         guard !needs.isEmpty || request.has(.removeOrphans) else { return }
         let answer: CommandOutput = try ProjectApplier(project, meeting: needs).answer()
-        Notices.send(answer.warning + answer.text)
+        UserNotices.send(answer.warning + answer.text)
         guard answer.exitCode == 0 else {
             throw CommandError(
                 "the dependencies of \(service) haven't started", fix: "see the errors above",

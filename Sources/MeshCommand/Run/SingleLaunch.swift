@@ -15,7 +15,7 @@ struct SingleLaunch {
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
-    var directory: String { RunRecords(paths).directory }
+    var directory: String { OneOffRunRecords(paths).directory }
 
     /// Writes the config to a file, and executes the launcher.
     ///
@@ -42,7 +42,7 @@ struct SingleLaunch {
         let name: WorkloadName = configuration.workload
         let file: String = "\(directory)/\(name.namespace).\(name.name).\(kind).\(getpid()).yaml"
         try write(Array(ConfigYAMLWriter.configFileText(configuration).utf8), to: file)
-        if let run { try write(run.json.bytes, to: RunRecords.file(beside: file)) }
+        if let run { try write(run.json.bytes, to: OneOffRunRecords.recordPath(forConfigFile: file)) }
         // Pass on the runtime and state directories, which command-line options may have changed.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)

@@ -79,7 +79,7 @@ struct FileCopy {
         // Resolve the source link here, because tar's own option would also follow all links inside the directory.
         let from: CopyLocation =
             followsLink && named.workload == nil && named.name != nil
-            ? CopyLocation(FilePath.resolved(named.path)) : named
+            ? CopyLocation(FilePath.resolvingSymlinks(named.path)) : named
         var options = TarFilter.Options(name: from.name.map { Array($0.utf8) })
         options.hasBareNames = hasBareNames && to.isStream
         guard try !named.path.hasSuffix("/") || self.isDirectory(from.path, at: from) else {

@@ -61,7 +61,8 @@ struct SubjectOptions: ParsableArguments {
     /// Returns a warning that the report omits the records of the workload's guests, or an empty string if it has no guests.
     func guestNote(_ command: String, _ paths: MeshPaths) -> String {
         workload.map {
-            GuestInstance.named($0, in: paths).runsInGuestMessage("for its own records, run mesh \(command)")
+            GuestInstance.instances(matching: $0, in: paths).runsInGuestMessage(
+                "for its own records, run mesh \(command)")
         }
             ?? ""
     }

@@ -6,7 +6,7 @@ enum Confirmation {
     /// Prints a warning, and asks whether to continue. Throws unless the user agrees. Continues without asking if `isConfirmed`
     /// is true, or if the command isn't in the foreground of a terminal.
     static func ask(_ warning: String, isConfirmed: Bool) throws(CommandError) {
-        Notices.send(Table.sanitized("warning: \(warning)") + "\n")
+        UserNotices.send(Table.sanitized("warning: \(warning)") + "\n")
         guard !isConfirmed, isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1,
             tcgetpgrp(STDIN_FILENO) == getpgrp()
         else { return }

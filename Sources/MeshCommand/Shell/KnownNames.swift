@@ -48,7 +48,7 @@ struct KnownNames {
         // Drop the default namespace, so that it doesn't make names look similar.
         func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }
         let wanted = short(name)
-        let near = Spelling.nearest(to: wanted, among: names.map(short).filter { $0 != wanted }.sorted())
+        let near = Spelling.closestMatch(to: wanted, in: names.map(short).filter { $0 != wanted }.sorted())
         return near.map { "did you mean \($0)?" }
     }
 }

@@ -39,7 +39,7 @@ enum UnknownCommand {
             return "did you mean \(others.map(text).joined(separator: ", or "))?"
         }
         let moved = path.isEmpty ? CommandList.olderSpellings.map { $0._commandName } : []
-        if let near = Spelling.nearest(to: word, among: siblings + moved) {
+        if let near = Spelling.closestMatch(to: word, in: siblings + moved) {
             let words = moved.contains(near) ? commands.first { $0.last == near } : nil
             return "did you mean \(text(words ?? path + [near]))?"
         }

@@ -42,7 +42,7 @@ struct SiteList: Command {
                 }
             let end = row.end.map(WallTime.rfc3339(seconds:))
             let problem = row.state.problem
-            table.add([
+            table.addRow([
                 row.address, row.route.call.spelling, issuer, end.map { String($0.prefix(10)) } ?? "",
                 row.state.displayName + (problem.map { ": \($0)" } ?? ""),
             ])
@@ -81,7 +81,7 @@ struct SiteRenew: Command {
 
     func makeOutput() throws -> CommandOutput {
         var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
-        guard HostPeer.local(options.directories.paths)?.mayRunEverything ?? true else {
+        guard HostPeer.localHost(options.directories.paths)?.mayRunEverything ?? true else {
             throw SiteRenewal.withoutKeys
         }
         let plan = report.plan

@@ -21,7 +21,7 @@ struct SplitReport {
 
     init(_ name: WorkloadName, _ paths: MeshPaths) throws {
         self.name = name
-        split = try StoredPolicies.read(paths)?.document.splits.first { $0.workload == name }
+        split = try StoredPolicies.currentPolicy(paths)?.document.splits.first { $0.workload == name }
         for instance in try Instance.all(in: paths) {
             if instance.workload == name.description, let version = instance.report["version"].text {
                 running.insert(version)
@@ -105,7 +105,7 @@ struct SplitReport {
         var table = Table(["VERSION", ">SHARE", ">SEEN", ">FLOWS", "LEFT OUT"])
         for index in split.shares.indices {
             let why = leftOut.first { place.shareIndex(of: VersionPrefix(stated: $0.key)) == index }?.value
-            table.add([
+            table.addRow([
                 split.shares[index].version,
                 SplitGrammar.percent(Int(split.shares[index].weight), of: whole),
                 SplitGrammar.percent(counts[index], of: all), "\(counts[index])",

@@ -45,7 +45,7 @@ struct FlowRecordTail {
         self.json = json
         let files = FlowRecordTail.files(workload, paths)
         if files.isEmpty {
-            let instances = try Instance.named(workload, in: paths)
+            let instances = try Instance.instances(matching: workload, in: paths)
             // Reject another user's workload: root can see its socket here, but its records are in that user's state directory.
             guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
                 throw CommandError(

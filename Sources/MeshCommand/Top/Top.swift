@@ -53,7 +53,7 @@ struct Top: Command {
             repeat {
                 guard let calls else { continue }
                 calls.retryFailedCalls { _ in query }
-                for (host, event) in calls.events(of: calls.hostsWithOpenCalls) {
+                for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls) {
                     others[host] =
                         if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }
                 }
@@ -123,7 +123,7 @@ struct Top: Command {
         var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
         let shown: [JSON] = rows.filter { subject.workload != nil || !fold.hides($0["WORKLOAD"].text ?? "") }
         for row in shown {
-            table.add((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
+            table.addRow((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
         let open = reports.flatMap { $0.report["instances"].list }.reduce(0) {
             $0 &+ ($1["flows_open"].integer ?? 0)

@@ -32,7 +32,8 @@ enum DomainChange {
     @discardableResult
     static func moveAside(_ paths: MeshPaths, _ current: TrustFiles?) throws(CommandError) -> String? {
         guard let current else { return nil }
-        let aside = "\(paths.state)/\(current.bundle.trustDomain).replaced-\(KeyFiles.now().seconds)"
+        let aside =
+            "\(paths.state)/\(current.bundle.trustDomain).replaced-\(KeyFiles.nowInWholeSeconds().seconds)"
         try KeyFiles.makeDirectory(aside)
         let directories = [
             // Move the trust directory first, because without it the host no longer belongs to any domain.

@@ -33,7 +33,7 @@ enum RotationStage: String {
     }
 }
 
-extension RootDirectory {
+extension RootKeyDirectory {
     /// The key file of the new root, until that root has signed the issuers.
     var nextKeyFile: String { path + "/root-next.key" }
     /// The key file of the previous root, until that root is removed from the trust bundle.

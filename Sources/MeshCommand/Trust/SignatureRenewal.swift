@@ -40,7 +40,7 @@ enum SignatureRenewal {
             {
                 continue
             }
-            guard let key, !isEnding(key.certificate), key.isAuthorized(order.subject),
+            guard let key, !isEnding(key.certificate), key.isAuthorizedToSign(order.subject),
                 order.spec?.isOutline != true
             else {
                 if !isFormer {
@@ -48,8 +48,8 @@ enum SignatureRenewal {
                 }
                 continue
             }
-            let renewed = key.signedAgain(order)
-            _ = try runner.ask(isFormer ? .placeFormer(renewed) : .place(renewed))
+            let renewed = key.orderSignedAgain(order)
+            _ = try runner.sendRequest(isFormer ? .placeFormer(renewed) : .place(renewed))
         }
         return left
     }
@@ -92,17 +92,19 @@ enum SignatureRenewal {
     /// Returns the stored order after `key`. Errors end the iteration, because a runner of an earlier release doesn't support
     /// this request.
     private static func nextOrder(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
-        (try? runner.ask(.orderAfter(key))) ?? .done
+        (try? runner.sendRequest(.orderAfter(key))) ?? .done
     }
 
     private static func isAlive(_ name: String, _ runner: RunnerClient) throws(CommandError) -> Bool {
-        guard case .hosts(let hosts) = try runner.ask(.hosts) else { return false }
+        guard case .hosts(let hosts) = try runner.sendRequest(.hosts) else { return false }
         return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
     }
 
     /// Signs the current policy again with this host's key, if the key that signed it is about to become invalid.
     static func signPolicyAgain(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws {
-        guard try StoredPolicies.all(paths).contains(where: { isEnding($0.certificate) }) else { return }
+        guard try StoredPolicies.allPolicies(paths).contains(where: { isEnding($0.certificate) }) else {
+            return
+        }
         _ = try PolicyRollout(try PolicyDraft(following: paths).signed(), paths, within: 10)
     }
 }

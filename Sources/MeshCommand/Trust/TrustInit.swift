@@ -28,11 +28,11 @@ struct TrustInit: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        let root = RootDirectory(path: directory)
+        let root = RootKeyDirectory(path: directory)
         try KeyFiles.makeDirectory(directory)
         let secret = try KeyFiles.randomKey()
         let key = SigningKeyPair(seed: secret)
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         let contents = CertificateContents(
             kind: .root, trustDomain: domain, subject: nil, signingKey: key.publicKey,
             notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),

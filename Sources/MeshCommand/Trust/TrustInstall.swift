@@ -36,7 +36,9 @@ struct TrustInstall: Command {
         }
         let secret = try requestedKey(paths)
         let key = SigningKeyPair(seed: secret)
-        if let objection = given.validationError(forIssuerKey: key.publicKey, at: KeyFiles.now()) {
+        if let objection = given.validationError(
+            forIssuerKey: key.publicKey, at: KeyFiles.nowInWholeSeconds())
+        {
             throw CommandError("cannot install \(grant): \(objection)", fix: "create and sign a new request")
         }
         let current = try TrustFiles(paths)

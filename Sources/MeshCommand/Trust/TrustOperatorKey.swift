@@ -68,7 +68,7 @@ struct TrustOperatorKey: Command {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: files.bundle.trustDomain)
         }
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
-        let made = try OperatorKey.make(
+        let made = try OperatorKey.create(
             paths, files.bundle, by: root,
             for: patterns.isEmpty ? [.everything] : patterns, days: 365)
         return output(made.certificate)

@@ -63,7 +63,7 @@ struct TrustPolicyKey: Command {
     private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(CommandError) -> SigningKeyPair? {
         let path: String
         if let directory {
-            path = RootDirectory(path: directory).signingKeyFile
+            path = RootKeyDirectory(path: directory).signingKeyFile
         } else if files.hasRootKey {
             path = paths.rootKeyFile
         } else {

@@ -34,8 +34,8 @@ struct RotationOptions: ParsableArguments {
     var isLocal: Bool { directory == nil }
 
     /// Returns the directory that holds the root's key and the trust bundle.
-    func root() throws(CommandError) -> RootDirectory {
-        let root = RootDirectory(path: directory ?? paths.trustDirectory)
+    func root() throws(CommandError) -> RootKeyDirectory {
+        let root = RootKeyDirectory(path: directory ?? paths.trustDirectory)
         guard FileStatus(root.rootKeyFile) != nil else {
             throw CommandError(
                 "\(root.rootKeyFile) was not found",
@@ -61,14 +61,14 @@ struct RotationOptions: ParsableArguments {
         // Certify this host's own keys again with the new root.
         if let key = try OperatorKey.loadOrCreate(paths), isEnding(key.certificate) {
             let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
-            _ = try OperatorKey.make(
+            _ = try OperatorKey.create(
                 paths, files.bundle, by: root, for: key.certificate.contents.names, days: 365)
         }
         if let key = try? PolicyKey.installed(paths), isEnding(key.certificate) {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
         try SignatureRenewal.signAgain(paths, where: isEnding)
-        if try StoredPolicies.all(paths).contains(where: { isEnding($0.certificate) }),
+        if try StoredPolicies.allPolicies(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
             try TrustPolicyKey.certifyAgain(files, paths)
@@ -168,7 +168,7 @@ extension KeyFiles {
     }
 }
 
-extension RootDirectory {
+extension RootKeyDirectory {
     func key(_ file: String) throws(CommandError) -> SigningKeyPair {
         SigningKeyPair(seed: try KeyFiles.readKey(file))
     }

@@ -22,7 +22,7 @@ struct TrustRotateAdd: Command {
 
     func makeOutput() throws -> CommandOutput {
         let root = try options.root()
-        let bundle = try root.bundle()
+        let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count == 1 else {
             throw CommandError(
                 "the bundle has \(bundle.roster.founding.count) roots: a rotation is in progress",
@@ -33,7 +33,7 @@ struct TrustRotateAdd: Command {
         }
         let secret = try KeyFiles.randomKey()
         let key = SigningKeyPair(seed: secret)
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         let following: TrustBundle
         do {
             let contents = CertificateContents(
@@ -52,7 +52,7 @@ struct TrustRotateAdd: Command {
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
     }
 
-    private func replace(_ bundle: TrustBundle, _ root: RootDirectory) throws(CommandError) {
+    private func replace(_ bundle: TrustBundle, _ root: RootKeyDirectory) throws(CommandError) {
         guard options.isLocal else { return try root.replaceBundle(bundle, for: out) }
         try TrustLock.hold(options.paths) { () throws(CommandError) in
             try root.replaceBundle(bundle, for: nil)
@@ -70,7 +70,7 @@ struct TrustRotateSign: Command {
 
     func makeOutput() throws -> CommandOutput {
         let root = try options.root()
-        let bundle = try root.bundle()
+        let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw CommandError(
                 "no rotation is in progress: the trust bundle has only one root certificate",
@@ -109,7 +109,7 @@ struct TrustRotateSign: Command {
         guard var contents = try TrustFiles(options.paths)?.issuer?.contents else {
             throw CommandError("this host has no issuer certificate", fix: "the next launch creates one")
         }
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         contents.notBefore = now - Limits.certificateBackdating
         contents.notAfter = now + Limits.issuerLifetime
         contents.serial = try KeyFiles.randomSerial()
@@ -133,7 +133,7 @@ struct TrustRotateRemove: Command {
 
     func makeOutput() throws -> CommandOutput {
         let root = try options.root()
-        let bundle = try root.bundle()
+        let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw CommandError(
                 "no rotation is in progress: the trust bundle has only one root certificate",

@@ -31,20 +31,20 @@ struct TrustShow: Command {
 
     private static func text(_ files: TrustFiles) -> String {
         var facts = Table(["", ""])
-        facts.add(["trust domain", files.bundle.trustDomain])
-        facts.add(["id", files.bundle.id.description])
-        facts.add(["bundle", "number \(files.bundle.sequence)"])
+        facts.addRow(["trust domain", files.bundle.trustDomain])
+        facts.addRow(["id", files.bundle.id.description])
+        facts.addRow(["bundle", "number \(files.bundle.sequence)"])
         let managers = files.bundle.roster.managers
         let isHere = files.hasRootKey || managers.contains { $0.hostKeyID == files.issuer?.signingKey.keyID }
         let kind = managers.isEmpty ? "a single-host domain" : "this host is a manager"
-        facts.add(["root's key", isHere ? "on this disk: \(kind)" : "not on this host"])
+        facts.addRow(["root's key", isHere ? "on this disk: \(kind)" : "not on this host"])
         let stage = RotationStage(bundle: files.bundle, issuer: files.issuer)
-        facts.add(["rotation", stage.explanation])
+        facts.addRow(["rotation", stage.explanation])
         for root in files.bundle.roots {
             let id = root.signingKey.keyID
             let host =
                 files.bundle.roster.statements.first { $0.subject == id }.map { ", of \($0.host)" } ?? ""
-            facts.add([
+            facts.addRow([
                 "root",
                 "\(id.hex) until \(WallTime.rfc3339(seconds: Int(root.notAfter.seconds)))\(host)"
                     + (files.bundle.roster.isRootRemoved(id) ? ", removed" : ""),
@@ -52,14 +52,14 @@ struct TrustShow: Command {
         }
         if let issuer = files.issuer {
             let names = issuer.names.map(\.description).joined(separator: ", ")
-            facts.add([
+            facts.addRow([
                 "issuer",
                 "\(issuer.identity?.description ?? "?") for \(names) until "
                     + WallTime.rfc3339(seconds: Int(issuer.notAfter.seconds)),
             ])
-            facts.add(["", "signed by \(issuer.issuerKeyID.hex)"])
+            facts.addRow(["", "signed by \(issuer.issuerKeyID.hex)"])
         } else {
-            facts.add(["issuer", "none that this user can read"])
+            facts.addRow(["issuer", "none that this user can read"])
         }
         // Drop the header, which is only a newline because the columns have no titles.
         return String(facts.text.dropFirst())

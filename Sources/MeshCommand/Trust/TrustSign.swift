@@ -34,8 +34,8 @@ struct TrustSign: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        let root = RootDirectory(path: directory)
-        let bundle = try root.bundle()
+        let root = RootKeyDirectory(path: directory)
+        let bundle = try root.readTrustBundle()
         let key = SigningKeyPair(seed: try KeyFiles.readKey(root.signingKeyFile))
         guard bundle.roster.isRootActive(key.publicKey.keyID) else {
             throw CommandError(
@@ -49,7 +49,7 @@ struct TrustSign: Command {
             throw CommandError(
                 "\(request) isn't a trust request: \(error)", fix: "create it with mesh trust request")
         }
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         var contents = CertificateContents(
             kind: .issuer, trustDomain: bundle.trustDomain, subject: .host(spec.host),
             signingKey: spec.issuerKey, notBefore: now - Limits.certificateBackdating,

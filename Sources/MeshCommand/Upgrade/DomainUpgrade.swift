@@ -23,7 +23,7 @@ final class DomainUpgrade {
     private let own: String
     private var hosts: [String] = []
     /// The socket for calling other hosts. It is opened before this host's executables are replaced, and used for the whole upgrade.
-    private var socket: HostSocket?
+    private var socket: HostAgentSocketProvider?
     /// The hosts that need upgrading, with the release files that each needs.
     private var due: [(host: String, files: [ReleaseFile])] = []
     /// Messages about hosts that are skipped.
@@ -49,7 +49,7 @@ final class DomainUpgrade {
         self.request = request
         self.source = source
         self.paths = paths
-        own = ImageHost.ownName(paths) ?? ownHostName()
+        own = ImageServerWorkload.localHostName(paths) ?? ownHostName()
         let members = options.local ? [] : ((try? NodeQuery.hosts(paths)) ?? []).filter { !$0.isOwn }
         // Wait until the reachable hosts appear as alive, because a runner may have just restarted.
         _ = waitUntil(seconds: 10) {
@@ -80,7 +80,7 @@ final class DomainUpgrade {
                 "this host has no operator key for */*, which is required to upgrade other hosts",
                 fix: "run this command on a manager (mesh hosts), or upgrade only this host with --local")
         }
-        socket = try HostSocket(calling: others, paths)
+        socket = try HostAgentSocketProvider(calling: others, paths)
     }
 
     /// Prints each host's plan. An obstacle on any host stops the upgrade before anything has changed.
@@ -168,9 +168,9 @@ final class DomainUpgrade {
             return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
         }
         _ = socket.launch.drainStandardError()
-        let link = try HostLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
+        let link = try HostLink(try socket.dial(host, milliseconds: 60_000, retries: true), to: host, paths)
         // Disable the liveness check, because heartbeats pause while a runner restarts.
-        link.stopWatchingPeer()
+        link.disablePeerLivenessCheck()
         try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))
         var unsent = request.step == .receive ? request.files.count : 0
         while unsent > 0 {

@@ -14,7 +14,7 @@ struct ProgramTarget {
     let workload: String
     /// The instance's name, in the form that `mesh exec` accepts on that host.
     let instance: String
-    /// Whether the host reports when the program reads its input, which an `InputOffer` requires.
+    /// Whether the host reports when the program reads its input, which an `PeekedStandardInput` requires.
     var reportsReads: Bool = false
 }
 
@@ -22,7 +22,7 @@ extension ProgramTarget {
     /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, because an up-to-date
     /// instance runs here, or because no other host runs one.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
-        if options.host == nil, let local = try? Instance.named(name, in: paths),
+        if options.host == nil, let local = try? Instance.instances(matching: name, in: paths),
             options.local || !ProgramTarget.isReplaced(local, calledBy: name, paths)
         {
             return nil
@@ -105,7 +105,7 @@ extension ProgramTarget {
             throw CommandError(
                 "\(subject) \(name), and this host has no operator key for it",
                 fix: "run this command on \(name), or "
-                    + OperatingHosts.advice(view.paths, or: "mesh trust operator-key"))
+                    + OperatorRoleChecks.missingKeyAdvice(view.paths, keyCommand: "mesh trust operator-key"))
         }
     }
 
@@ -126,7 +126,7 @@ extension DomainHosts.Host {
     }
 
     fileprivate var runningSlots: [Slot] {
-        hostStatus.details.instances?.map { $0.managedWorkload(at: KeyFiles.now()) }.filter {
+        hostStatus.details.instances?.map { $0.managedWorkload(at: KeyFiles.nowInWholeSeconds()) }.filter {
             $0.state == .running
         }.map(
             \.slot)

@@ -11,29 +11,29 @@ import Workloads
 
 struct RemoteProgram {
     private let link: HostLink
-    private let terminal: CallersTerminal?
+    private let terminal: UserTerminal?
     private let signals: Int32
     private var hasInput: Bool
     /// Standard input that is offered to the program, and consumed only if the program reads it. Nil if nothing is offered, or
     /// once the program has read.
-    private var offer: InputOffer?
-    private var credit = ProgramFrame.window
+    private var offer: PeekedStandardInput?
+    private var credit = RemoteExecFrameType.window
 
     /// Runs the program on `target`, and exits this process with the program's exit status.
     static func run(
         _ kind: HostQuery.Kind, _ order: ProgramExecRequest, spec: WorkloadSpec? = nil, isInteractive: Bool,
-        offer given: InputOffer? = nil,
+        offer given: PeekedStandardInput? = nil,
         at target: ProgramTarget, _ paths: MeshPaths
     ) throws -> Never {
-        if !target.reportsReads { given?.warnOfLoss(on: target.host) }
-        let offer: InputOffer? = target.reportsReads ? given : nil
+        if !target.reportsReads { given?.warnOfUndeliveredInput(on: target.host) }
+        let offer: PeekedStandardInput? = target.reportsReads ? given : nil
         let status = try CommandError.withHostPrefix(target.host) {
-            let socket = try HostSocket(calling: [target.host], paths)
+            let socket = try HostAgentSocketProvider(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
             let connection = try socket.dial(
-                target.host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
+                target.host, milliseconds: ConcurrentHostQueries.timeoutMilliseconds, retries: true)
             let link = try HostLink(connection, to: target.host, paths)
-            let terminal = order.hasTerminal ? CallersTerminal(of: nil) : nil
+            let terminal = order.hasTerminal ? UserTerminal(of: nil) : nil
             let size = terminal?.size ?? winsize()
             let details = JSON.object([
                 "order": .text(order.encoded().hex), "instance": .text(target.instance),
@@ -44,7 +44,7 @@ struct RemoteProgram {
             try link.send(.query(HostQuery(kind: kind, name: target.workload, details: details).encoded))
             var program = RemoteProgram(
                 link: link, terminal: terminal,
-                signals: InterceptedSignals.descriptor(
+                signals: InterceptedSignals.makeSignalDescriptor(
                     InterceptedSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
                 hasInput: isInteractive || offer != nil, offer: offer)
             return try program.relay()
@@ -82,14 +82,14 @@ struct RemoteProgram {
     private static let missesMaximum = 10
 
     private mutating func handleFrame(_ frame: [UInt8]) throws(CommandError) -> Int32? {
-        switch frame.first.flatMap(ProgramFrame.init) {
+        switch frame.first.flatMap(RemoteExecFrameType.init) {
         case .output?: try StandardOutput.write(Array(frame.dropFirst()))
         case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
         case .taken?: credit += 1
         case .read?:
             offer?.consumeOfferedBytes()
             offer = nil
-        case .end?: return Int32(ProgramFrame.number(0, in: frame))
+        case .end?: return Int32(RemoteExecFrameType.payloadNumber(at: 0, in: frame))
         default: break
         }
         return nil
@@ -99,12 +99,12 @@ struct RemoteProgram {
         guard let bytes = offer == nil ? RemoteProgram.readInput() : offer?.peek() else { return }
         hasInput = !bytes.isEmpty
         credit = credit - 1
-        try? link.send(.bytes(ProgramFrame.input.with(bytes)))
+        try? link.send(.bytes(RemoteExecFrameType.input.encodeFrame(payload: bytes)))
     }
 
     /// Reads from standard input. Returns an empty array at end of input, and nil if no data is available yet.
     private static func readInput() -> [UInt8]? {
-        var buffer = [UInt8](repeating: 0, count: ProgramFrame.inputBytes)
+        var buffer = [UInt8](repeating: 0, count: RemoteExecFrameType.inputBytes)
         let count = read(STDIN_FILENO, &buffer, buffer.count)
         return count < 0 && (errno == EAGAIN || errno == EINTR) ? nil : Array(buffer.prefix(max(0, count)))
     }
@@ -113,9 +113,10 @@ struct RemoteProgram {
         var signal = mesh_signal()
         while mesh_read_signal(signals, &signal) == 0 {
             if signal.number != SIGWINCH {
-                try? link.send(.bytes(ProgramFrame.signal.frame(numbers: [UInt16(clamping: signal.number)])))
+                try? link.send(
+                    .bytes(RemoteExecFrameType.signal.frame(numbers: [UInt16(clamping: signal.number)])))
             } else if let size = terminal?.size {
-                try? link.send(.bytes(ProgramFrame.size.frame(numbers: [size.ws_row, size.ws_col])))
+                try? link.send(.bytes(RemoteExecFrameType.size.frame(numbers: [size.ws_row, size.ws_col])))
             }
         }
     }

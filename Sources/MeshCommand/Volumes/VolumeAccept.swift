@@ -36,8 +36,8 @@ struct VolumeAccept: Command {
             return try resolveSplit(split, on: host, domain)
         }
         let own = DomainHosts(own: domain.runner)
-        let hosts: DomainHosts = (try? own.group(withVolume: volume)) == nil ? domain : own
-        let group: VolumeGroup = try hosts.group(withVolume: volume)
+        let hosts: DomainHosts = (try? own.volumeGroup(withVolume: volume)) == nil ? domain : own
+        let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
         if let host, host != group.home {
             throw CommandError(
                 "there is no conflict for --on to resolve: "

@@ -49,7 +49,7 @@ struct VolumeBackup: Command {
             let home = try VolumeGroup.localAndDomainGroups(paths).first(where: {
                 $0.volumes.contains(self.volume)
             })?.home,
-            !home.isEmpty, home != ImageHost.ownName(paths)
+            !home.isEmpty, home != ImageServerWorkload.localHostName(paths)
         {
             throw CommandError("the data of \(self.volume) is on \(home)", fix: "run this command on \(home)")
         }
@@ -83,7 +83,7 @@ struct VolumeBackup: Command {
     }
 
     private func backUp(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
-        let own = ImageHost.ownName(paths)
+        let own = ImageServerWorkload.localHostName(paths)
         let group = try VolumeGroup.localAndDomainGroups(paths).first {
             $0.volumes.contains(volume.qualifiedName) && ($0.home.isEmpty || $0.home == own)
         }
@@ -106,7 +106,7 @@ struct VolumeBackup: Command {
         let packing =
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
             .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
-        let run = try UserNamespaceRun.run(
+        let run = try UserNamespaceCommands.run(
             [
                 "tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs",
                 "--xattrs-exclude=user.mesh.volume",

@@ -39,7 +39,7 @@ struct VolumeBackups: Command {
         }
         var table = Table(["ID", "TIME", ">AGE", "VOLUMES"])
         for backup in backups.all {
-            table.add([
+            table.addRow([
                 backup.id.prefix(8) + (newest.contains(backup) ? " *" : ""),
                 WallTime.rfc3339(seconds: backup.seconds),
                 HumanReadable.duration(seconds: max(0, WallTime.currentSeconds() - backup.seconds)),

@@ -30,7 +30,7 @@ struct VolumeOutcome {
     func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
         let text =
             json
-            ? "\(JSON.object(["volume": .text(volume.qualifiedName), "done": .bool(true), "outcome": .text(outcome.json)]).adding(facts))"
+            ? "\(JSON.object(["volume": .text(volume.qualifiedName), "done": .bool(true), "outcome": .text(outcome.json)]).addingMembers(facts))"
             : "\(volume.qualifiedName): \(Table.sanitized(outcome.text))"
         return CommandOutput(text: text + "\n", warning: warning)
     }

@@ -19,7 +19,7 @@ struct VolumeCopy: Command {
 
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        let group = try hosts.group(withVolume: volume)
+        let group = try hosts.volumeGroup(withVolume: volume)
         guard group.copies > 1 else {
             throw CommandError(
                 "\(group.title) has no copies",

@@ -56,7 +56,7 @@ struct VolumeEdits: Command {
         if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
         let found: RelocatedBindMount.Edits = edits.preview(with: chosen)
-        let advice = EditAdvice(bind, target.mount, here: ImageHost.ownName(paths) ?? "")
+        let advice = EditAdvice(bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.error(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
@@ -88,11 +88,12 @@ struct VolumeEdits: Command {
     }
 
     private func relativePath(_ file: String, in bind: RelocatedBindMount) throws(CommandError) -> String {
-        let typed: String = MountRoles.absolutePath(file, in: FilePath.resolved("."))
+        let typed: String = MountRoles.absolutePath(file, in: FilePath.resolvingSymlinks("."))
         // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
-            FilePath.resolved(FilePath.directory(of: typed)) + "/" + (typed.split(separator: "/").last ?? "")
-        let root: String = FilePath.resolved(bind.directory)
+            FilePath.resolvingSymlinks(FilePath.directory(of: typed)) + "/"
+            + (typed.split(separator: "/").last ?? "")
+        let root: String = FilePath.resolvingSymlinks(bind.directory)
         guard path.isWithin(path: root), FileStatus(path, followsLink: false)?.isDirectory == false else {
             throw CommandError(
                 "\(file) is not a file in \(bind.directory)", fix: "use a path that mesh volume edits lists")
@@ -101,7 +102,7 @@ struct VolumeEdits: Command {
     }
 
     private func editedDirectory(of target: EditTarget, _ paths: MeshPaths) throws -> String {
-        if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolved(".")) }
+        if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolvingSymlinks(".")) }
         if let project = try ProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
             let checkout = project.checkout,
             let found = target.mount.map({ MountRoles.directory(ofBind: $0, in: checkout) })
@@ -110,7 +111,7 @@ struct VolumeEdits: Command {
             return found
         }
         guard let origin = target.mount?.origin,
-            target.home.isEmpty || origin.host == ImageHost.ownName(paths)
+            target.home.isEmpty || origin.host == ImageServerWorkload.localHostName(paths)
         else {
             throw CommandError(
                 "this host has no directory for \(volume)",
@@ -133,7 +134,7 @@ struct VolumeEdits: Command {
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])
-        for (path, state) in files { table.add([BindPaths.displayPath(bind.paths(of: [path])), state]) }
+        for (path, state) in files { table.addRow([BindPaths.displayPath(bind.paths(of: [path])), state]) }
         return CommandOutput(text: table.text)
     }
 }

@@ -38,8 +38,8 @@ struct VolumeList: Command {
         let warning = OrphanedLayerCleanup.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
         let domain = DomainHosts.connectIfSynced(paths)
         let hosts = try domain?.allHosts() ?? []
-        let groups = try domain?.groups() ?? []
-        let own = ImageHost.ownName(paths) ?? ""
+        let groups = try domain?.volumeGroups() ?? []
+        let own = ImageServerWorkload.localHostName(paths) ?? ""
         // Read this host's volume records directly, because they are newer than its host status.
         let held: [(host: String, record: VolumeRecord)] =
             VolumeRecords(paths: paths).all.map { (own, $0) }
@@ -69,7 +69,7 @@ struct VolumeList: Command {
             let group = groups.first { $0.volumes.contains(row.volume) && $0.home == row.host }
             let takeover = try group.flatMap { try TakeoverReport($0, domain) }
             let ages = copies.map { "\($0.host) (\($0.record.ageText) old)" }.joined(separator: ", ")
-            table.add(
+            table.addRow(
                 [
                     row.volume, HumanReadable.bytes(row.bytes),
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
@@ -78,14 +78,14 @@ struct VolumeList: Command {
                     + (hasBinds ? [binds[row.volume].map(BindPaths.displayPath) ?? "-"] : []))
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", trouble,
-                record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? "",
+                record?.takeover?.takeoverDescription(on: row.host) ?? "", takeover?.line ?? "",
                 ManagedVolume.advice(onAside: row.volume) ?? "",
             ]
             where !note.isEmpty {
                 notes += Table.sanitized("\(row.volume): \(note)") + "\n"
             }
             let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
-                .adding(["path": binds[row.volume].map(JSON.text) ?? .null])
+                .addingMembers(["path": binds[row.volume].map(JSON.text) ?? .null])
             if row.directory == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
@@ -107,7 +107,7 @@ struct VolumeList: Command {
         let paths = options.directories.paths
         let kept = try RunnerClient(paths)?.listInstances() ?? []
         var rows = ManagedVolume.all(in: paths).map { volume in
-            let run = try? UserNamespaceRun.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
+            let run = try? UserNamespaceCommands.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
             return Row(
                 volume: volume.qualifiedName, host: own,
                 users: volume.workloadsUsingVolume(kept, in: paths).map(\.workload.description),

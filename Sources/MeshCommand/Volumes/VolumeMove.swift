@@ -25,8 +25,8 @@ struct VolumeMove: Command {
 
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        let group = try hosts.group(withVolume: volume)
-        let hostStatus = try HostDuty.hostStatus(of: host, hosts)
+        let group = try hosts.volumeGroup(withVolume: volume)
+        let hostStatus = try HostStatusLookup.hostStatus(of: host, hosts)
         var outcome: OutcomeText = OutcomeText("already on \(host)", json: "is on \(host) already")
         if hosts.scope == .domain, group.home != host {
             guard group.copyCandidates(among: try hosts.allHosts()).contains(host), hostStatus.duty == .open

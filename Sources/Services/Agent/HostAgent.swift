@@ -29,14 +29,14 @@ final class HostAgent {
     private let paths = MeshPaths.current()
     private var host = ""
     /// The listener for other hosts; nil until the domain has a second host.
-    private var socket: HostSocket?
-    private let caller = SharedCaller(.current())
+    private var socket: HostAgentSocketProvider?
+    private let caller = SharedHostDialer(.current())
     private var schedule = JobSchedule<AgentJob.Key>()
     /// The time of the last reconciliation, on the schedule's clock.
     private var scheduledAt = MonotonicTime.current()
     /// The running jobs. Each pidfd becomes readable when its process exits.
     private var jobs: [pid_t: (key: AgentJob.Key, pidfd: Int32)] = [:]
-    private var watch: RevisionWatch?
+    private var watch: RunnerStateWatcher?
     private var backoff = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
@@ -76,11 +76,11 @@ final class HostAgent {
             nextReconcileAt = min(nextReconcileAt, nextReconcileTime(after: reconciledAt))
             guard MonotonicTime.millisecondsExcludingSuspend() >= nextReconcileAt else { continue }
             (reconciledAt, scheduledAt) = (MonotonicTime.millisecondsExcludingSuspend(), .current())
-            if watch?.isOpen != true { watch = RevisionWatch(paths) }
+            if watch?.isOpen != true { watch = RunnerStateWatcher(paths) }
             _ = socket?.launch.drainStandardError()
-            caller.releaseIfStale()
+            caller.releaseWorkloadIfStale()
             // Exit if the host has left its domain.
-            if socket != nil, ImageHost.ownName(paths) != host { return }
+            if socket != nil, ImageServerWorkload.localHostName(paths) != host { return }
             do { try reconcile() } catch {
                 HostAgent.log("volumes", error)
                 backoff.noteChange(at: reconciledAt)
@@ -160,11 +160,11 @@ final class HostAgent {
 
     private func reconcile() throws {
         let paths: MeshPaths = paths
-        let ownName = ImageHost.ownName(paths)
+        let ownName = ImageServerWorkload.localHostName(paths)
         // Look the domain up only once. If the domain appeared between two lookups, the snapshots of its volume groups would seem
         // unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
-        let groups: [VolumeGroup] = try VolumeGroup.local(paths) + (domain?.groups() ?? [])
+        let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // Exit if there is no work, because the agent's queries would keep an idle runner alive.
@@ -186,7 +186,9 @@ final class HostAgent {
             }
             try FrozenFileOrderRepair.setDirectoriesAside(paths)
         }
-        if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: ownName, paths) }
+        if socket == nil, hosts.count > 1 {
+            socket = try HostAgentSocketProvider(listeningAs: ownName, paths)
+        }
         // Add this host's refusals to the hash. They change when a sealed order becomes decryptable, and that must also trigger a
         // fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
@@ -214,7 +216,8 @@ package enum AgentProcesses {
         OrphanedLayerCleanup.runIfRequested(words)
         switch words.first {
         case HostAgent.subcommand: HostAgent.run()
-        case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
+        case HostAgentSocketProvider.subcommand:
+            HostAgentSocketProvider.runHelperProgram(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         case VolumeCheckRequest.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
         case MeshPaths.ownFilesSubcommand: ContainerLayerData.markForReboot(Set(words.dropFirst()))

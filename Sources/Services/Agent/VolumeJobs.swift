@@ -65,7 +65,7 @@ package struct VolumeJobs {
     }
 
     private func localState(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.LocalState {
-        let own: String? = ImageHost.ownName(paths)
+        let own: String? = ImageServerWorkload.localHostName(paths)
         var local = VolumeController.LocalState()
         local.records = VolumeRecords(paths: paths).all
         local.lineages = LineageRecords(paths: paths).all

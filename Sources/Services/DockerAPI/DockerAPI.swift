@@ -36,7 +36,7 @@ package struct DockerAPI {
         }
         mesh_set_parent_death_signal(SIGTERM)
         chdir("/")
-        RunnerClient.forbidStart()
+        RunnerClient.forbidStartingRunner()
         let api = DockerAPI(
             project: DockerProject(namespace: words[1], instanceDirectory: words[2], paths: .current()))
         let server = HTTPServer(
@@ -88,9 +88,10 @@ package struct DockerAPI {
     private func route(
         _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32
     ) throws(CommandError) -> HTTPResponse? {
-        func stream(_ type: String, _ send: (HTTPStream) -> Void) -> HTTPResponse? {
+        func stream(_ type: String, _ send: (ChunkedResponseWriter) -> Void) -> HTTPResponse? {
             guard request.method == "GET" else { return HTTPResponse(type: type) }
-            HTTPStream(HTTPResponse(type: type, headers: DockerAPI.headers), to: connection).map(send)
+            ChunkedResponseWriter(HTTPResponse(type: type, headers: DockerAPI.headers), to: connection).map(
+                send)
             return nil
         }
         switch path {
@@ -149,7 +150,7 @@ package struct DockerAPI {
             "ApiVersion": .text(version), "MinAPIVersion": .text("1.12"), "Os": .text("linux"),
             "Arch": .text(ImageArchitecture.own),
         ])
-        return facts.adding([
+        return facts.addingMembers([
             "Version": .text(MeshRelease.version), "Platform": .object(["Name": .text("mesh")]),
             "Components": .list([
                 .object(["Name": .text("Engine"), "Version": .text(MeshRelease.version), "Details": facts])

@@ -142,7 +142,7 @@ extension DockerContainer {
             "StartedAt": state == .created ? never : time, "FinishedAt": state == .exited ? time : never,
         ])
         guard let health else { return facts }
-        return facts.adding(["Health": .object(["Status": .text(health.rawValue), "Log": .list([])])])
+        return facts.addingMembers(["Health": .object(["Status": .text(health.rawValue), "Log": .list([])])])
     }
 
     private func status(at now: Int) -> String {
@@ -192,7 +192,7 @@ extension DockerContainer {
             "PrivatePort": .number(Int(number) ?? 0), "Type": .text(String(port.dropFirst(number.count + 1))),
         ])
         let all = publishedEndpoints(to: port).map {
-            inner.adding(["IP": $0.address, "PublicPort": .number($0.port)])
+            inner.addingMembers(["IP": $0.address, "PublicPort": .number($0.port)])
         }
         return all.isEmpty ? [inner] : all
     }

@@ -13,14 +13,14 @@ struct DockerEvents {
     /// When to end the stream, in milliseconds since 1970; nil for never.
     let until: Int?
 
-    func send(to stream: HTTPStream, from first: [DockerContainer]) {
+    func send(to stream: ChunkedResponseWriter, from first: [DockerContainer]) {
         var known = first
-        var watch = RevisionWatch(project.paths)
+        var watch = RunnerStateWatcher(project.paths)
         var isStale: Bool = true
         while until.map({ WallTime.currentSeconds() * 1_000 < $0 }) != false {
-            guard stream.wait(milliseconds: 1_000) else { return }
+            guard stream.sleepWhileConnected(milliseconds: 1_000) else { return }
             if watch.waitForChange(milliseconds: 0) { isStale = true }
-            if !watch.isOpen { watch = RevisionWatch(project.paths) }
+            if !watch.isOpen { watch = RunnerStateWatcher(project.paths) }
             // Skip this round if the runner is restarting, because its missing data doesn't mean that containers have exited.
             guard isStale, let current = try? project.containers() else { continue }
             isStale = false

@@ -47,14 +47,14 @@ struct DockerLogs {
         return LogsReport(selection, hosts: hosts, as: .json)
     }
 
-    func send(to stream: HTTPStream) {
+    func send(to stream: ChunkedResponseWriter) {
         var hasSent: Bool = false
         // Notices and errors are dropped, because they may name other projects.
         let exitCode: Int32? = try? report.write(.current()) { text, _ in
             let frames: [UInt8] = text.split(separator: UInt8(ascii: "\n")).flatMap {
                 JSON(parsing: Array($0)).map(frame) ?? []
             }
-            guard stream.wait(milliseconds: 0), stream.send(frames) else { throw ClientGone() }
+            guard stream.sleepWhileConnected(milliseconds: 0), stream.send(frames) else { throw ClientGone() }
             hasSent = hasSent || !frames.isEmpty
         }
         if exitCode != 0, !hasSent, let host = container.host {

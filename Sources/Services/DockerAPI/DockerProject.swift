@@ -153,7 +153,7 @@ struct DockerProject {
         }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
         if container.since == 0 { container.since = container.created }
-        guard let spec = order?.spec ?? WorkloadSpec.stored(name, in: paths),
+        guard let spec = order?.spec ?? WorkloadSpec.storedSpec(of: name, in: paths),
             let config = spec.readConfiguration()
         else {
             return container

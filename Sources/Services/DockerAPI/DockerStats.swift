@@ -62,14 +62,15 @@ struct DockerStats {
     }
 
     /// Streams a sample every second, until the client disconnects or a program on this host exits.
-    func send(to stream: HTTPStream) {
+    func send(to stream: ChunkedResponseWriter) {
         var before = Reading()
         var last = Reading()
         while !hasEnded {
             let reading = read(within: before.time == 0 ? 900 : DomainUsage.usualAge)
             if reading.milliseconds != last.milliseconds { before = last }
             last = reading
-            guard stream.send(Array("\(json(last, after: before))\n".utf8)), stream.wait(milliseconds: 1_000)
+            guard stream.send(Array("\(json(last, after: before))\n".utf8)),
+                stream.sleepWhileConnected(milliseconds: 1_000)
             else { return }
         }
         stream.end()

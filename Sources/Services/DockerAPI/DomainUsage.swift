@@ -13,7 +13,7 @@ struct DomainUsage {
     /// The default maximum age of the cached response, in milliseconds.
     static let usualAge = 5_000
 
-    private let last = SharedBytes()
+    private let last = CrossProcessBuffer()
 
     /// Returns the usage of a workload's instances on `host`.
     ///
@@ -51,7 +51,9 @@ struct DomainUsage {
             {
                 return known
             }
-            let output: [UInt8]? = ForkedWork.result(seconds: 20) { _ in try? DomainUsage.askHosts().bytes }
+            let output: [UInt8]? = ForkedWork.runInChildProcess(seconds: 20) { _ in
+                try? DomainUsage.askHosts().bytes
+            }
             let own = (JSON(parsing: output ?? []) ?? .null).list.filter {
                 $0["workload"].text?.hasPrefix(namespace + "/") == true
             }

@@ -14,18 +14,18 @@ import SystemIO
 
 package enum BlobServer {
     package static func run(_ directory: String) -> Never {
-        guard let (listener, _) = Socket.listening(onPort: ImageHost.port) else {
-            StandardError.write("cannot listen on port \(ImageHost.port): \(errorText(errno))\n")
+        guard let (listener, _) = Socket.listening(onPort: ImageServerWorkload.port) else {
+            StandardError.write("cannot listen on port \(ImageServerWorkload.port): \(errorText(errno))\n")
             exit(1)
         }
-        HTTPServer(listener: listener).serve { answer($0, directory) }
+        HTTPServer(listener: listener).serveConnections { answer($0, directory) }
     }
 
     // MARK: Serving a connection
 
     static func answer(_ connection: Int32, _ directory: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
-        let item: CBOR? = ConfinedParser.readHead(
+        let item: CBOR? = SandboxedRequestParser.readHead(
             from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.item(parsing:))
         guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {

@@ -27,9 +27,9 @@ package struct DomainImages {
     /// Returns nil if `digest` is invalid, the runner can't list the domain's hosts, or no other host is up.
     package init?(_ digest: String, _ paths: MeshPaths) {
         guard ImageName.isDigest(digest),
-            let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
+            let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.sendRequest(.hosts)
         else { return nil }
-        let own = ImageHost.ownName(paths)
+        let own = ImageServerWorkload.localHostName(paths)
         let living: [String] = known.filter(\.isAlive).compactMap {
             try? HostStatus(canonical: $0.hostStatus).host
         }
@@ -61,7 +61,7 @@ package struct DomainImages {
                     try call.fetch(String(digest.dropFirst(7)), into: blobs)
                 }
                 try write(manifest, layout)
-                Notices.send("mesh: fetched \(title) from \(host)\n")
+                UserNotices.send("mesh: fetched \(title) from \(host)\n")
                 return
             } catch { reasons.append("\(host): \(error.what)") }
         }
@@ -102,22 +102,23 @@ package struct DomainImages {
 
 /// A client for the image server of one other host.
 package struct HostImageClient {
-    private let launch: ForwardLaunch
+    private let launch: HelperLauncherProcess
     private let path: String
 
     init(_ host: String, by path: String, _ paths: MeshPaths) throws(CommandError) {
         let port = try ForwardedPort(
-            parsing: "mesh/\(ImageHost.prefix)\(host):\(ImageHost.port)", namespace: "mesh")
+            parsing: "mesh/\(ImageServerWorkload.prefix)\(host):\(ImageServerWorkload.port)",
+            namespace: "mesh")
         let name: WorkloadName
         do { name = try WorkloadName(namespace: "mesh", name: "image-pull") } catch {
             throw CommandError("\(error)", fix: "")
         }
         self.path = path
         let listener = try HostImageClient.listen(path)
-        launch = try ForwardLaunch(as: name, calling: [port], in: paths)
+        launch = try HelperLauncherProcess(as: name, calling: [port], in: paths)
         do throws(CommandError) {
             try launch.waitUntilReady()
-            try launch.sendListener(OpenedPort(port, listener: listener), calledBy: "mesh")
+            try launch.sendListener(ForwardedPortListener(port, listener: listener), calledBy: "mesh")
         } catch {
             shutDown()
             throw error
@@ -154,7 +155,7 @@ package struct HostImageClient {
         flock(file, LOCK_EX)
         guard FileStatus(location) == nil else { return }
         try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)
-        guard FileHash.hexDigest(file) == hash else {
+        guard FileSHA256Hasher.hexDigest(file) == hash else {
             unlink(draft)
             throw CommandError(
                 "digest mismatch for blob \(hash.prefix(12))", fix: "try again")

@@ -48,7 +48,7 @@ package struct ImageSource {
     mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
         guard domain == nil, registry != nil else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
+        let run: ExternalToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
@@ -75,7 +75,7 @@ package struct ImageSource {
     ///   - hasStalled: called every second; returning true aborts a request to a registry.
     private func skopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
-    ) throws(CommandError) -> ToolRun {
+    ) throws(CommandError) -> ExternalToolRun {
         let isHidden = ImageSource.skipSystemLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
@@ -87,7 +87,7 @@ package struct ImageSource {
         let subcommand: [String] = [words[0]] + access + words.dropFirst()
         var isGivenUp: Bool = false
         // Override the architecture, because skopeo defaults to the one that it was built for, while mesh uses the kernel's.
-        let run = try ToolRun.run(
+        let run = try ExternalToolRun.run(
             ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageArchitecture.own] + policyOptions
                 + subcommand,
             isShown: isShown
@@ -107,12 +107,12 @@ package struct ImageSource {
     package func copy(into layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copy(title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
-        if isShown { Notices.send("\(title)\n") }
+        if isShown { UserNotices.send("\(title)\n") }
         var last = ""
         var since = MonotonicTime.millisecondsExcludingSuspend()
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
-        let run: ToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
+        let run: ExternalToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progressFingerprint(in: layout)
             if now != last {
                 last = now
@@ -156,7 +156,7 @@ package struct ImageSource {
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
+        let run: ExternalToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.

@@ -102,7 +102,9 @@ package struct ImageStore {
         let layout =
             "\(paths.incomingImagesDirectory)/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
         let tree = layout + ".tree"
-        defer { _ = try? UserNamespaceRun.removeTrees([layout, tree, layout + ".gzip", tree + ".link"]) }
+        defer {
+            _ = try? UserNamespaceCommands.removeTrees([layout, tree, layout + ".gzip", tree + ".link"])
+        }
         try PrivateDirectory.make(layout, in: paths)
         var source = source
         source.login = login
@@ -161,7 +163,7 @@ package struct ImageStore {
 
     /// Returns the number of user IDs that can own the files of images.
     private func mappedUserIDCount() throws(CommandError) -> Int {
-        Int(String(decoding: try UserNamespaceRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
+        Int(String(decoding: try UserNamespaceCommands.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
 
     private func unpack(_ original: String, _ document: ImageDocument, _ image: StoredImage, by draft: String)
@@ -170,7 +172,7 @@ package struct ImageStore {
         let location = paths.unpackedImageDirectory(image)
         guard FileStatus(location) == nil else { return }
         if image.hasOneOwner {
-            Notices.send(
+            UserNotices.send(
                 "mesh: all files of \(image.title) will belong to you, "
                     + "because you have no subordinate ids; programs that switch users can't run. As root: "
                     + "usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER, and pull it again\n"
@@ -192,7 +194,7 @@ package struct ImageStore {
             sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
         let mesh = ProgramSearch.findMeshProgram("mesh") ?? "mesh"
-        let run = try UserNamespaceRun.unpack(
+        let run = try UserNamespaceCommands.runUnpackScript(
             script,
             [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
                 + trees(sharing: document, image),
@@ -203,9 +205,9 @@ package struct ImageStore {
             throw CommandError(
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
-        _ = try? UserNamespaceRun.removeTrees([draft])
+        _ = try? UserNamespaceCommands.removeTrees([draft])
         let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
-        if UserNamespaceRun.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
+        if UserNamespaceCommands.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
             throw WriteFailure.diskFull(image.title)
         }
         throw CommandError(
@@ -306,7 +308,7 @@ package struct ImageStore {
             unlink("\(blobs)/\(blob)")
         }
         guard !over.isEmpty else { return }
-        _ = try UserNamespaceRun.removeTrees(over)
+        _ = try UserNamespaceCommands.removeTrees(over)
     }
 
     /// Renames a directory before its removal, so that a pull doesn't mistake the remains of an interrupted removal for a
@@ -321,7 +323,7 @@ package struct ImageStore {
         let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
             !$0.contains(".")
         }
-        let ordered = files.isEmpty ? [] : StoredOrders.images(in: paths)
+        let ordered = files.isEmpty ? [] : StoredOrders.referencedImages(in: paths)
         return files.map { "\(paths.pinnedImagesDirectory)/\($0)" }.compactMap { path in
             guard let image = image(at: path), let name = try? ImageName(parsing: image.name) else {
                 return nil

@@ -89,9 +89,9 @@ extension RegistryLogin {
     private static func queryCredentialHelper(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 30_000
-        let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
+        let input = ExternalToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
         guard
-            let run = try? ToolRun.run(
+            let run = try? ExternalToolRun.run(
                 ["docker-credential-\(helper)", "get"], through: input,
                 hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline }),
             run.hasSucceeded, let answer = JSON(parsing: run.output), let user = answer["Username"].text,

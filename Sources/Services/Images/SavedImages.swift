@@ -65,7 +65,7 @@ package struct SavedImages {
     private func find(titled title: String) throws(CommandError) -> [Image] {
         func source(_ location: String) -> ImageSource { ImageSource(reference: location, title: title) }
         guard let status = FileStatus(link), !status.isDirectory else { return try findInDirectory(title) }
-        let list = try ToolRun.run(["tar", "-tf", link])
+        let list = try ExternalToolRun.run(["tar", "-tf", link])
         let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
         guard list.hasSucceeded, !names.isEmpty else {
             throw CommandError(
@@ -103,7 +103,7 @@ package struct SavedImages {
     }
 
     private func document(_ name: String) throws(CommandError) -> JSON {
-        JSON(parsing: try ToolRun.run(["tar", "-xOf", link, name]).output) ?? .null
+        JSON(parsing: try ExternalToolRun.run(["tar", "-xOf", link, name]).output) ?? .null
     }
 
     private static func ofIndex(_ index: JSON, _ location: String, _ source: (String) -> ImageSource)

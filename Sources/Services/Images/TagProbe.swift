@@ -89,7 +89,7 @@ package enum TagProbe {
             "5", "--max-time", "20",
             "--header", "@" + file.path,
         ]
-        return (try? ToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
+        return (try? ExternalToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
     }
 
     /// Returns whether the host's `registries.conf` mentions the registry, in which case skopeo may use a mirror instead.

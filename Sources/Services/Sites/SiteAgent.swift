@@ -100,8 +100,8 @@ package final class SiteAgent {
             plan.routes.map { paths.orderFile(PlacementOrder.storeKey(of: $0.workload), $0.scope) }
         )
         .sorted()
-        host.name = ImageHost.ownName(paths) ?? ""
-        host.status.hasKeys = HostPeer.local(paths)?.mayRunEverything ?? true
+        host.name = ImageServerWorkload.localHostName(paths) ?? ""
+        host.status.hasKeys = HostPeer.localHost(paths)?.mayRunEverything ?? true
         let keys = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }

@@ -24,7 +24,7 @@ enum SiteAlerts {
                     "Caddy rejected the site; run mesh site list for details")
             )
         }
-        StoredAlerts.write(troubles, to: paths.siteTroublesFile, paths)
+        StoredAlerts.writeConditions(troubles, to: paths.siteTroublesFile, paths)
     }
 
     private static func certificateAlert(of name: String, _ plan: SitePlan, _ store: SiteStore, at now: Int)

@@ -14,18 +14,18 @@ struct SiteChangeWatcher {
 
     private(set) var pace = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private let paths: MeshPaths
-    private var revisions: RevisionWatch
+    private var revisions: RunnerStateWatcher
     private let files: FileChangeWatcher? = FileChangeWatcher()
     private var seesAll = false
 
     init(_ paths: MeshPaths) {
         self.paths = paths
-        revisions = RevisionWatch(paths)
+        revisions = RunnerStateWatcher(paths)
     }
 
     /// Starts watching `directories`. Call this before reading them, so that no change is missed.
     mutating func watch(_ directories: [String]) {
-        if !revisions.isOpen { revisions = RevisionWatch(paths) }
+        if !revisions.isOpen { revisions = RunnerStateWatcher(paths) }
         seesAll = files?.watch(directories) == true
     }
 

@@ -12,7 +12,7 @@ import Workloads
 extension SitePlan {
     init(_ runner: RunnerClient) throws {
         let (routes, isWanted) = try SitePlan.currentRoutes(runner)
-        let own = HostPeer.local(runner.paths)
+        let own = HostPeer.localHost(runner.paths)
         self.init(routes) { own?.mayRun([$0.description]) ?? true }
         self.isWanted = isWanted
     }

@@ -70,7 +70,7 @@ package struct SiteReport {
 
     package var rows: [Row] {
         let now = WallTime.currentSeconds()
-        let isRemoved: Bool = HostMembership.dismissal(runner.paths) != nil
+        let isRemoved: Bool = HostMembership.exclusionReason(runner.paths) != nil
         return plan.routes.flatMap { route in
             let end = route.site.contents["certificate"].flatMap { X509Summary(pem: $0)?.end }
             return route.site.names.map { name in

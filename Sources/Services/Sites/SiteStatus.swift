@@ -68,7 +68,7 @@ package struct SiteStatus: Equatable {
             failure.map { .object(["what": .text($0.what), "fix": .text($0.fix)]) } ?? .null
         }
         func list(_ all: [String: CommandError]) -> JSON {
-            .list(all.map { json($1).adding(["of": .text($0)]) })
+            .list(all.map { json($1).addingMembers(["of": .text($0)]) })
         }
         let whole = JSON.object([
             "own_plan": .text(ownPlan), "domain_plan": .text(domainPlan), "store": .text(store),

@@ -61,7 +61,7 @@ package struct StatusPageRouter {
     }
 
     private func response(with report: PageReport, named name: String) -> HTTPResponse {
-        let body: [UInt8]? = ForkedWork.result(seconds: StatusPageRouter.timeoutSeconds) { _ in
+        let body: [UInt8]? = ForkedWork.runInChildProcess(seconds: StatusPageRouter.timeoutSeconds) { _ in
             StatusPageRouter.body(report.commandOutput(directories))
         }
         let late: String =

@@ -42,7 +42,7 @@ package struct ManagedVolume {
         let all = all(in: paths)
         let found = all.filter { $0.qualifiedName == text || $0.name == text }
         guard let volume = found.first else {
-            let near = Spelling.nearest(to: text, among: all.map(\.qualifiedName))
+            let near = Spelling.closestMatch(to: text, in: all.map(\.qualifiedName))
             throw CommandError(
                 "there is no volume \"\(text)\"",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh volume list")
@@ -59,7 +59,7 @@ package struct ManagedVolume {
     package func workloadsUsingVolume(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
-                let spec = WorkloadSpec.stored(workload.workload, in: paths),
+                let spec = WorkloadSpec.storedSpec(of: workload.workload, in: paths),
                 let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
                     .configuration
             else { return false }

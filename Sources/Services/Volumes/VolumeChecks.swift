@@ -22,7 +22,7 @@ package enum VolumeChecks {
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
     package static func protectionFindings(_ paths: MeshPaths) -> [Finding] {
         let hosts: [ViewedHost] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
-        let own = ImageHost.ownName(paths)
+        let own = ImageServerWorkload.localHostName(paths)
         return ((try? VolumeGroup.localAndDomainGroups(paths)) ?? []).flatMap { group -> [Finding] in
             func recordAtHome(of volume: String) -> VolumeRecord? {
                 group.home.isEmpty || group.home == own
@@ -73,7 +73,7 @@ package enum VolumeChecks {
             hosts in
             ((try? hosts.placedWorkloads().works) ?? []).filter { !$0.shouldRun }.compactMap {
                 work -> Finding? in
-                guard let order = try? hosts.acceptedOrder(.order(work.workload)), order.isPause else {
+                guard let order = try? hosts.fetchAcceptedOrder(.order(work.workload)), order.isPause else {
                     return nil
                 }
                 let seconds: Int = max(0, WallTime.currentSeconds() - Int(order.issuedAt.seconds))
@@ -89,7 +89,7 @@ package enum VolumeChecks {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
             hosts in
-            ((try? hosts.groups()) ?? []).compactMap { group -> Finding? in
+            ((try? hosts.volumeGroups()) ?? []).compactMap { group -> Finding? in
                 guard let held = try? BlockedVolume(among: group.volumes, home: group.home, hosts) else {
                     return nil
                 }
@@ -102,7 +102,7 @@ package enum VolumeChecks {
 
     private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
         let failures = OrphanedLayerCleanup.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
-        let own: String? = ImageHost.ownName(paths)
+        let own: String? = ImageServerWorkload.localHostName(paths)
         func isVersion(_ title: String) -> Bool {
             title.contains("@") && !title.hasSuffix(ManagedVolume.editedFilesSuffix)
         }
@@ -190,7 +190,7 @@ package enum VolumeChecks {
         // Check for a missing repository now, because the next backup may be a day away. Check this first, because a backup whose
         // disk vanished midway has recorded a misleading cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),
-            group.home.isEmpty || group.home == ImageHost.ownName(paths),
+            group.home.isEmpty || group.home == ImageServerWorkload.localHostName(paths),
             FileStatus(settings.repository + "/config") == nil,
             let loss = try? BackupDestination(settings, of: group, paths).lostRepositoryError(nil)
         {

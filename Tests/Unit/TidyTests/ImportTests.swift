@@ -134,7 +134,7 @@ struct ImportTests {
     func librariesAreSilent() {
         // These files are the mains of child processes, which own their streams.
         let mains = [
-            "AlertDelivery", "RestoreCheck", "BlobServer", "DeviceCatalog", "HostUpgrade", "RelayLoop",
+            "AlertDelivery", "RestoreCheck", "BlobServer", "CDIDeviceCatalog", "HostUpgrade", "RelayLoop",
             "SnapshotWorker", "StateRelay",
         ]
         for file in SourceTree.sources

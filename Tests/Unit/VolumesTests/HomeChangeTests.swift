@@ -25,7 +25,8 @@ struct HomeChangeTests {
     private func sent(_ spec: WorkloadSpec, after last: WorkloadSpec?) throws -> WorkloadSpec {
         let subject = PlacementOrder.Subject.run(spec, isStopped: false, turn: 0).continuingLease(
             of: last, at: 1)
-        let sent = try #require(PlacementOrder(domain: nil, issuedAt: KeyFiles.now(), subject: subject).spec)
+        let sent = try #require(
+            PlacementOrder(domain: nil, issuedAt: KeyFiles.nowInWholeSeconds(), subject: subject).spec)
         #expect(try WorkloadSpec(canonical: sent.encoded()) == sent)
         return sent
     }

@@ -16,7 +16,7 @@ private final class Cluster {
     let live: LivePostgresCluster
     var directory: String { scene.volume + "/pg" }
     var log: StoredPostgresLog { get throws { try StoredPostgresLog(of: ["shop/data"], scene.paths) } }
-    var told: UInt64 { VolumeRecords(paths: scene.paths).copies(of: ["shop/data"])[0].time }
+    var told: UInt64 { VolumeRecords(paths: scene.paths).copyRecords(containing: ["shop/data"])[0].time }
 
     init() throws {
         scene = try CopyScene()

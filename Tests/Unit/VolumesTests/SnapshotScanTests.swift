@@ -24,7 +24,7 @@ private final class WatchedVolume {
     }
 
     static var isWatchable: Bool {
-        (try? DirectoryWatch.mounts(of: ["/tmp"], in: MountTable.current())) != nil
+        (try? DirectoryWatch.watchableMounts(of: ["/tmp"], in: MountTable.current())) != nil
     }
 
     subscript(name: String) -> String { "\(scene.volume)/\(name)" }
@@ -303,7 +303,7 @@ struct ScanRootTests {
     func mounts() throws {
         let disk = "1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 / /srv/share rw shared:1 - nfs4 nas:/ rw\n"
         func mounts(_ path: String, _ more: String = "") throws -> [MountTable.Entry] {
-            try DirectoryWatch.mounts(of: [path], in: MountTable.parse(Array((disk + more).utf8)))
+            try DirectoryWatch.watchableMounts(of: [path], in: MountTable.parse(Array((disk + more).utf8)))
         }
         for path in ["/srv/share", "/srv/share/data", "/srv"] {
             #expect(throws: DirectoryWatch.WatchError.self) { try mounts(path) }

@@ -38,9 +38,9 @@ package struct ConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
-        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = ConfigurationCompiler(trustDomain: trustDomain)
-            let configuration = compiler.configuration(bytes)
+            let configuration = compiler.parseConfiguration(bytes)
             guard let configuration, compiler.problems.isEmpty else {
                 let sorted = compiler.problems.sorted { $0.line < $1.line }
                 throw ConfigurationFailure(file: file, problems: Array(sorted.prefix(20)))
@@ -54,9 +54,9 @@ package struct ConfigurationCompiler {
 
     private init(trustDomain: String?) { self.trustDomain = trustDomain }
 
-    private mutating func configuration(_ bytes: [UInt8]) -> WorkloadConfiguration? {
+    private mutating func parseConfiguration(_ bytes: [UInt8]) -> WorkloadConfiguration? {
         do throws(ConfigurationProblem) {
-            let root = try YAMLDocument.read(bytes)
+            let root = try YAMLDocument.parse(bytes)
             guard case .mapping(let pairs) = root.content else {
                 throw ConfigurationProblem(
                     line: root.line,
@@ -64,14 +64,14 @@ package struct ConfigurationCompiler {
                         + "\(root.isNull ? "no value" : root.errorDescription)",
                     fix: "start with \"mesh: 1\", then one key per line")
             }
-            return try configuration(pairs, line: root.line)
+            return try parseConfiguration(pairs, line: root.line)
         } catch {
             problems.append(error)
             return nil
         }
     }
 
-    private mutating func configuration(
+    private mutating func parseConfiguration(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> WorkloadConfiguration? {
         if ConfigurationKind(pairs) == .node {
@@ -85,14 +85,14 @@ package struct ConfigurationCompiler {
                 fix: ConfigurationCompiler.alertsAdvice)
         }
         var values = try valuesByKey(
-            pairs, known: ConfigurationKey.all.map(\.name), what: "a config file")
-        try ConfigurationCompiler.checkSchema(pairs.first, line: line)
+            pairs, knownKeys: ConfigurationKey.all.map(\.name), context: "a config file")
+        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: line)
         named = Set(values.keys)
         values["mesh"] = nil
         if let value = values.removeValue(forKey: "namespace") {
-            collectingProblem { () throws(ConfigurationProblem) in
-                let text = try ConfigurationCompiler.text(value, "namespace")
-                return try value.withErrorLine { () throws(ConfigurationError) in
+            recordingProblems { () throws(ConfigurationProblem) in
+                let text = try ConfigurationCompiler.requireString(value, "namespace")
+                return try value.attachingLineToErrors { () throws(ConfigurationError) in
                     try ConfigurationGrammar.parseNamespace(text)
                 }
             }.map { namespace = $0 }
@@ -103,9 +103,9 @@ package struct ConfigurationCompiler {
             return nil
         }
         let own = namespace
-        let workload = collectingProblem { () throws(ConfigurationProblem) in
-            let name = try ConfigurationCompiler.text(named, "workload")
-            return try named.withErrorLine { () throws(ConfigurationError) in
+        let workload = recordingProblems { () throws(ConfigurationProblem) in
+            let name = try ConfigurationCompiler.requireString(named, "workload")
+            return try named.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseWorkloadName(namespace: own, name: name)
             }
         }
@@ -120,8 +120,8 @@ package struct ConfigurationCompiler {
         if !self.named.contains("ready"), configuration.programs.contains(where: { $0.readiness != nil }) {
             configuration.readiness = .programs
         }
-        problems += configuration.contradictions().map { problem($0, in: line) }
-        notes += configuration.warnings().map { problem($0, in: line) }
+        problems += configuration.contradictions().map { problem(for: $0, fallbackLine: line) }
+        notes += configuration.warnings().map { problem(for: $0, fallbackLine: line) }
         return configuration
     }
 
@@ -129,7 +129,7 @@ package struct ConfigurationCompiler {
     ///
     /// - Parameter line: the line of the file's first key, used if the contradiction belongs to no entry.
     private func problem(
-        _ contradiction: WorkloadConfiguration.ValidationIssue, in line: Int
+        for contradiction: WorkloadConfiguration.ValidationIssue, fallbackLine line: Int
     ) -> ConfigurationProblem {
         let lines = lines[contradiction.key] ?? []
         return ConfigurationProblem(
@@ -137,7 +137,7 @@ package struct ConfigurationCompiler {
             contradiction.error)
     }
 
-    package static func checkSchema(
+    package static func checkSchemaVersion(
         _ first: (key: YAMLValue, value: YAMLValue)?, line: Int
     ) throws(ConfigurationProblem) {
         guard let first, case .text("mesh", _) = first.key.content else {
@@ -160,23 +160,24 @@ package struct ConfigurationCompiler {
         // These keys were already read, before all others.
         case .schema, .workload, .namespace: break
         case .command:
-            let words = command(value, key.name)
+            let words = parseCommandWords(value, key.name)
             if key.name == "command" {
                 configuration.command = words
             } else {
                 configuration.image.entrypoint = words
             }
         case .text:
-            let text = collectingProblem { () throws(ConfigurationProblem) -> String in
-                let text = try ConfigurationCompiler.text(value, key.name)
-                try value.withErrorLine { () throws(ConfigurationError) in
+            let text = recordingProblems { () throws(ConfigurationProblem) -> String in
+                let text = try ConfigurationCompiler.requireString(value, key.name)
+                try value.attachingLineToErrors { () throws(ConfigurationError) in
                     try key.read(text, names, &configuration)
                 }
                 return text
             }
             lines[key.name] = [value.line]
             if let what = text.flatMap({
-                ShellSyntaxDetector.variable(in: $0) ?? TextFileNormalizer.unusualCharacter(in: $0)
+                ShellSyntaxDetector.firstVariableReference(in: $0)
+                    ?? TextFileNormalizer.unusualCharacterDescription(in: $0)
             }) {
                 notes.append(
                     ConfigurationProblem(
@@ -184,71 +185,74 @@ package struct ConfigurationCompiler {
                         fix: "use a literal value"))
             }
         case .health:
-            collectingProblem { () throws(ConfigurationProblem) in
+            recordingProblems { () throws(ConfigurationProblem) in
                 if key.name == "ready" {
                     let word = value.text?.lowercased()
                     configuration.readiness =
                         word == "health"
                         ? .healthy
                         : word == "programs"
-                            ? .programs : try ConfigurationCompiler.healthCheck(value).map { .check($0) }
+                            ? .programs : try ConfigurationCompiler.parseHealthCheck(value).map { .check($0) }
                 } else {
-                    configuration.health = try ConfigurationCompiler.healthCheck(value)
+                    configuration.health = try ConfigurationCompiler.parseHealthCheck(value)
                 }
             }
         case .programs:
             for (name, program) in programEntries(value) {
-                collectingProblem { () throws(ConfigurationProblem) in
-                    configuration.programs.append(try ConfigurationCompiler.program(name, program))
+                recordingProblems { () throws(ConfigurationProblem) in
+                    configuration.programs.append(try ConfigurationCompiler.parseProgram(name, program))
                 }
                 lines[key.name, default: []].append(name.line)
             }
         case .pairs:
-            let texts = collectingProblem { () throws(ConfigurationProblem) in
-                try ConfigurationCompiler.pairs(value, key.name)
+            let texts = recordingProblems { () throws(ConfigurationProblem) in
+                try ConfigurationCompiler.parseNameValuePairs(value, key.name)
             }
             for (text, line) in texts ?? [] {
-                collectingProblem { () throws(ConfigurationProblem) in
-                    try YAMLValue(content: .text(text, isPlain: false), line: line).withErrorLine {
+                recordingProblems { () throws(ConfigurationProblem) in
+                    try YAMLValue(content: .text(text, isPlain: false), line: line).attachingLineToErrors {
                         () throws(ConfigurationError) in try key.read(text, names, &configuration)
                     }
                 }
                 lines[key.name, default: []].append(line)
             }
         case .texts, .ports, .callers, .publications, .sites, .channels:
-            for item in ConfigurationCompiler.combined(items(value, key), of: key) {
-                let entry: Void? = collectingProblem { () throws(ConfigurationProblem) in
-                    try ConfigurationCompiler.add(item, of: key, names, to: &configuration)
+            for item in ConfigurationCompiler.mergingHostNameEntries(
+                listEntries(of: value, for: key), of: key)
+            {
+                let entry: Void? = recordingProblems { () throws(ConfigurationProblem) in
+                    try ConfigurationCompiler.addListEntry(item, of: key, names, to: &configuration)
                 }
                 if entry != nil { lines[key.name, default: []].append(item.line) }
             }
         }
     }
 
-    private static func combined(_ items: [YAMLValue], of key: ConfigurationKey) -> [YAMLValue] {
+    private static func mergingHostNameEntries(_ items: [YAMLValue], of key: ConfigurationKey) -> [YAMLValue]
+    {
         let texts: [String] = key.mergingHostNames(items.compactMap(\.text))
         guard items.allSatisfy({ $0.text != nil }), texts.count < items.count else { return items }
         return texts.map { YAMLValue(content: .text($0, isPlain: false), line: items[0].line) }
     }
 
     /// Parses one entry of a list-valued key, and adds it to `configuration`.
-    private static func add(
+    private static func addListEntry(
         _ item: YAMLValue, of key: ConfigurationKey, _ names: NameResolutionContext,
         to configuration: inout WorkloadConfiguration
     ) throws(ConfigurationProblem) {
         switch (key.form, item.content) {
         case (.ports, .mapping(let pairs)):
             if let range = try portRangeString(pairs) {
-                return try item.withErrorLine { () throws(ConfigurationError) in
+                return try item.attachingLineToErrors { () throws(ConfigurationError) in
                     try key.read(range, names, &configuration)
                 }
             }
             let (port, target, http) = try parseServesEntry(pairs, line: item.line)
             configuration.serves.append(port)
             if let http { configuration.httpPorts[port] = http }
-            for (key, value) in pairs where try text(key, "a key") == "balance" {
-                let choice: String = try text(value, "balance")
-                try value.withErrorLine { () throws(ConfigurationError) in
+            for (key, value) in pairs where try requireString(key, "a key") == "balance" {
+                let choice: String = try requireString(value, "balance")
+                try value.attachingLineToErrors { () throws(ConfigurationError) in
                     try configuration.setBalancing(choice, of: port)
                 }
             }
@@ -257,22 +261,22 @@ package struct ConfigurationCompiler {
             configuration.accepts.append(try parseAcceptsEntry(pairs, line: item.line, names))
         case (.channels, .mapping(let pairs)):
             let text = try channelsString(pairs, key, line: item.line)
-            try item.withErrorLine { () throws(ConfigurationError) in
+            try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         case (.sites, .mapping(let pairs)):
             let text = try siteString(pairs)
-            try item.withErrorLine { () throws(ConfigurationError) in
+            try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         case (.publications, .mapping(let pairs)):
-            let text = try publicationString(pairs, line: item.line)
-            try item.withErrorLine { () throws(ConfigurationError) in
+            let text = try publishEntryString(pairs, line: item.line)
+            try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         default:
-            let text = try text(item, key.name)
-            try item.withErrorLine { () throws(ConfigurationError) in
+            let text = try requireString(item, key.name)
+            try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         }
@@ -288,7 +292,7 @@ package struct ConfigurationCompiler {
             // Reading one extra byte distinguishes a file at the limit from a longer one.
             let limit = maximum + 1
             return file == "-"
-                ? try FileContent.standardInput(atMost: limit) : try FileContent.read(file, atMost: limit)
+                ? try FileContent.readStandardInput(atMost: limit) : try FileContent.read(file, atMost: limit)
         } catch {
             let problem = ConfigurationProblem(line: 1, error.what, fix: error.fix)
             throw ConfigurationFailure(file: file, problems: [problem])
@@ -301,7 +305,7 @@ package struct ConfigurationCompiler {
 extension ConfigurationCompiler {
     /// Records the problem and returns nil if `body` fails.
     @discardableResult
-    private mutating func collectingProblem<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
+    private mutating func recordingProblems<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
         do {
             return try body()
         } catch {
@@ -311,7 +315,7 @@ extension ConfigurationCompiler {
     }
 
     /// Returns the entries of a list. A single value without brackets is treated as a list of one.
-    private mutating func items(_ value: YAMLValue, _ key: ConfigurationKey) -> [YAMLValue] {
+    private mutating func listEntries(of value: YAMLValue, for key: ConfigurationKey) -> [YAMLValue] {
         if case .list(let items) = value.content { return items }
         // Ports and names contain no spaces, so a value with spaces is probably several entries without list brackets.
         if let text = value.text, !value.isNull {
@@ -349,20 +353,20 @@ extension ConfigurationCompiler {
 
     /// Returns the values of the known keys, and records a problem for each unknown key.
     private mutating func valuesByKey(
-        _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], knownKeys known: [String], context what: String
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         var values: [String: YAMLValue] = [:]
         for pair in pairs {
-            collectingProblem { () throws(ConfigurationProblem) in
-                try ConfigurationCompiler.uniqueKeys([pair], known: known, what: what)
+            recordingProblems { () throws(ConfigurationProblem) in
+                try ConfigurationCompiler.valuesByUniqueKey([pair], knownKeys: known, context: what)
             }.map { values.merge($0) { first, _ in first } }
         }
         return values
     }
 
-    private mutating func command(_ value: YAMLValue, _ key: String) -> [String] {
+    private mutating func parseCommandWords(_ value: YAMLValue, _ key: String) -> [String] {
         if case .text(let text, _) = value.content, !value.isNull {
-            let words = Spelling.words(text).map(ConfigYAMLWriter.scalarText)
+            let words = Spelling.splitCommandLine(text).map(ConfigYAMLWriter.scalarText)
             problems.append(
                 ConfigurationProblem(
                     line: value.line, "\(key) must be a list, not the string \"\(text.prefix(80))\"",
@@ -378,8 +382,8 @@ extension ConfigurationCompiler {
         }
         var words: [(word: String, line: Int)] = []
         for item in items {
-            collectingProblem { () throws(ConfigurationProblem) in
-                let word = try ConfigurationCompiler.text(
+            recordingProblems { () throws(ConfigurationProblem) in
+                let word = try ConfigurationCompiler.requireString(
                     item, key, allowsEmpty: !words.isEmpty || key == "entrypoint")
                 guard !word.utf8.contains(0) else {
                     throw ConfigurationProblem(

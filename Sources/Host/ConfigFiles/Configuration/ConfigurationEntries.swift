@@ -9,12 +9,12 @@ extension ConfigurationCompiler {
     static func parseServesEntry(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?, http: HTTPProtocol?) {
-        var values = try uniqueKeys(
-            pairs, known: ["port", "to", "protocol", "balance"], what: "an entry of serves")
+        var values = try valuesByUniqueKey(
+            pairs, knownKeys: ["port", "to", "protocol", "balance"], context: "an entry of serves")
         var target: UInt16?
         if let led = values.removeValue(forKey: "to") {
-            let number = try self.text(led, "to")
-            target = try led.withErrorLine { () throws(ConfigurationError) in
+            let number = try self.requireString(led, "to")
+            target = try led.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parsePort(number)
             }
         }
@@ -22,13 +22,14 @@ extension ConfigurationCompiler {
             throw ConfigurationProblem(
                 line: line, "an entry of serves has no port", fix: "write {port: 8080, protocol: tcp}")
         }
-        let text = try text(port, "port")
-        let parsed = try port.withErrorLine { () throws(ConfigurationError) in try ServicePort(parsing: text)
+        let text = try requireString(port, "port")
+        let parsed = try port.attachingLineToErrors { () throws(ConfigurationError) in
+            try ServicePort(parsing: text)
         }
         guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target, nil) }
-        let name = try self.text(named, "protocol")
+        let name = try self.requireString(named, "protocol")
         let http = HTTPProtocol(rawValue: name.lowercased())
-        let flowProtocol = try named.withErrorLine { () throws(ConfigurationError) in
+        let flowProtocol = try named.attachingLineToErrors { () throws(ConfigurationError) in
             http != nil ? .tcp : try ConfigurationGrammar.parseFlowProtocol(name)
         }
         guard !text.contains("/") || parsed.protocol == flowProtocol else {
@@ -44,13 +45,13 @@ extension ConfigurationCompiler {
     static func portRangeString(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
         -> String?
     {
-        let values = try uniqueKeys(
-            pairs, known: ["port", "to", "protocol", "balance"], what: "an entry of serves")
+        let values = try valuesByUniqueKey(
+            pairs, knownKeys: ["port", "to", "protocol", "balance"], context: "an entry of serves")
         guard values["to"] == nil, values["balance"] == nil, let port = values["port"] else { return nil }
-        let range = try text(port, "port")
+        let range = try requireString(port, "port")
         guard range.split(separator: "-").count == 2 else { return nil }
         guard let named = values["protocol"] else { return range }
-        return range + "/" + (try text(named, "protocol"))
+        return range + "/" + (try requireString(named, "protocol"))
     }
 
     /// Converts an entry such as `{channels: orders.*, to: billing}` to its string form.
@@ -58,45 +59,47 @@ extension ConfigurationCompiler {
         _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int
     ) throws(ConfigurationProblem) -> String {
         let end = key.name == "publishes" ? "to" : "from"
-        let values = try uniqueKeys(pairs, known: ["channels", end], what: "an entry of \(key.name)")
+        let values = try valuesByUniqueKey(
+            pairs, knownKeys: ["channels", end], context: "an entry of \(key.name)")
         guard let channels = values["channels"] else {
             throw ConfigurationProblem(
                 line: line, "an entry of \(key.name) has no channels",
                 fix: "write {channels: \"orders.*\", \(end): billing}")
         }
-        let who = try values[end].map { (value) throws(ConfigurationProblem) in try text(value, end) }
-        return try text(channels, "channels") + "@" + (who ?? "*")
+        let who = try values[end].map { (value) throws(ConfigurationProblem) in try requireString(value, end)
+        }
+        return try requireString(channels, "channels") + "@" + (who ?? "*")
     }
 
     /// Converts a `publish` entry such as `{port: 443, to: 8443, from: [192.0.2.0/24], proxy: v2}` to the equivalent string form.
-    static func publicationString(
+    static func publishEntryString(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> String {
         let known = ["port", "to", "protocol", "address", "from", "proxy", "accept-proxy", "own-host"]
-        let values = try uniqueKeys(pairs, known: known, what: "an entry of publish")
-        func text(_ key: String) throws(ConfigurationProblem) -> String? {
+        let values = try valuesByUniqueKey(pairs, knownKeys: known, context: "an entry of publish")
+        func stringValue(_ key: String) throws(ConfigurationProblem) -> String? {
             try values[key].map { (value) throws(ConfigurationProblem) in
-                try ConfigurationCompiler.text(value, key)
+                try ConfigurationCompiler.requireString(value, key)
             }
         }
-        guard let port = try text("port") else {
+        guard let port = try stringValue("port") else {
             throw ConfigurationProblem(
                 line: line, "an entry of publish has no port", fix: "write {port: 443, to: 8443}")
         }
-        var place = try text("to").map { "\(port):\($0)" } ?? port
-        if let address = try text("address") {
+        var place = try stringValue("to").map { "\(port):\($0)" } ?? port
+        if let address = try stringValue("address") {
             let isV6 = address.contains(":") && !address.hasPrefix("[")
             place = (isV6 ? "[\(address)]" : address) + ":" + place
         }
-        if let name = try text("protocol") { place += "/\(name)" }
+        if let name = try stringValue("protocol") { place += "/\(name)" }
         if let from = values["from"] {
             let items: [YAMLValue]
             if case .list(let list) = from.content { items = list } else { items = [from] }
-            for item in items { place += ",from=\(try ConfigurationCompiler.text(item, "from"))" }
+            for item in items { place += ",from=\(try ConfigurationCompiler.requireString(item, "from"))" }
         }
-        if let header = try text("proxy") { place += ",proxy=\(header)" }
-        if let flag = try text("accept-proxy") { place += ",accept-proxy=\(flag)" }
-        if let flag = try text("own-host") { place += ",own-host=\(flag)" }
+        if let header = try stringValue("proxy") { place += ",proxy=\(header)" }
+        if let flag = try stringValue("accept-proxy") { place += ",accept-proxy=\(flag)" }
+        if let flag = try stringValue("own-host") { place += ",own-host=\(flag)" }
         return place
     }
 
@@ -106,10 +109,10 @@ extension ConfigurationCompiler {
     {
         var fields: [(key: String, text: String)] = []
         for (name, value) in pairs {
-            let key = try text(name, "site")
+            let key = try requireString(name, "site")
             // Keep an empty list as a value, so that it is rejected. If it were dropped, `from: []` would admit everybody.
             let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
-            for item in items { fields.append((key, try text(item, key))) }
+            for item in items { fields.append((key, try requireString(item, key))) }
         }
         return Site.encodeFields(fields)
     }
@@ -118,24 +121,25 @@ extension ConfigurationCompiler {
     static func parseAcceptsEntry(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: NameResolutionContext
     ) throws(ConfigurationProblem) -> WorkloadConfiguration.AcceptRule {
-        var values = try uniqueKeys(pairs, known: ["from", "ports", "requests"], what: "an entry of accepts")
+        var values = try valuesByUniqueKey(
+            pairs, knownKeys: ["from", "ports", "requests"], context: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
             throw ConfigurationProblem(
                 line: line, "an entry of accepts has no caller",
                 fix: "write {from: client, ports: [8080]}")
         }
-        let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
-        let text = try text(from, "from")
+        let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.parsePorts) ?? []
+        let text = try requireString(from, "from")
         return WorkloadConfiguration.AcceptRule(
-            from: try from.withErrorLine { () throws(ConfigurationError) in
+            from: try from.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseWorkloadPattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)
             },
-            ports: ports, requests: try values["requests"].map(requests) ?? [])
+            ports: ports, requests: try values["requests"].map(parseRequestRules) ?? [])
     }
 
     /// Parses a list of request rules, or a single rule.
-    private static func requests(_ value: YAMLValue) throws(ConfigurationProblem) -> [RequestRule] {
+    private static func parseRequestRules(_ value: YAMLValue) throws(ConfigurationProblem) -> [RequestRule] {
         let items: [YAMLValue] = if case .list(let list) = value.content { list } else { [value] }
         var texts: [String] = []
         for item in items {
@@ -145,14 +149,18 @@ extension ConfigurationCompiler {
                     fix: "write each rule as a string, such as \"GET /items/*\"")
             }
             // Each rule is checked by itself first, so that an error names its line.
-            _ = try item.withErrorLine { () throws(ConfigurationError) in try RequestRule(parsing: rule) }
+            _ = try item.attachingLineToErrors { () throws(ConfigurationError) in
+                try RequestRule(parsing: rule)
+            }
             texts.append(rule)
         }
-        return try value.withErrorLine { () throws(ConfigurationError) in try RequestRule.parseList(texts) }
+        return try value.attachingLineToErrors { () throws(ConfigurationError) in
+            try RequestRule.parseList(texts)
+        }
     }
 
     /// Parses a list of ports, or a single port.
-    package static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
+    package static func parsePorts(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
         let items: [YAMLValue]
         if case .list(let list) = value.content { items = list } else { items = [value] }
         guard !items.isEmpty, !value.isNull else {
@@ -176,8 +184,8 @@ extension ConfigurationCompiler {
 // MARK: - Scalar values
 
 extension ConfigurationCompiler {
-    package static func uniqueKeys(
-        _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
+    package static func valuesByUniqueKey(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], knownKeys known: [String], context what: String
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         var values: [String: YAMLValue] = [:]
         for (key, value) in pairs {
@@ -185,7 +193,7 @@ extension ConfigurationCompiler {
                 // Suggest no spelling correction for a node config's key, so that `seeds` isn't taken for a typo of `needs`.
                 let isNodes = NodeConfigurationKey.all.contains { $0.name == key.text }
                 let near = (isNodes ? nil : key.text).flatMap { word in
-                    Spelling.nearest(to: word, among: known)
+                    Spelling.closestMatch(to: word, in: known)
                         ?? Spelling.foreign[word].flatMap { known.contains($0) ? $0 : nil }
                 }
                 throw ConfigurationProblem(
@@ -200,7 +208,7 @@ extension ConfigurationCompiler {
         return values
     }
 
-    package static func text(
+    package static func requireString(
         _ value: YAMLValue, _ key: String, allowsEmpty: Bool = false
     ) throws(ConfigurationProblem) -> String {
         guard case .text(let text, let isPlain) = value.content else {
@@ -224,8 +232,8 @@ extension ConfigurationCompiler {
     }
 
     package static func parsePort(_ value: YAMLValue) throws(ConfigurationProblem) -> UInt16 {
-        let text = try text(value, "a port")
-        return try value.withErrorLine { () throws(ConfigurationError) in
+        let text = try requireString(value, "a port")
+        return try value.attachingLineToErrors { () throws(ConfigurationError) in
             try ConfigurationGrammar.parsePort(text)
         }
     }
@@ -235,7 +243,7 @@ extension YAMLValue {
     /// Whether the value is a mapping such as `client: 8080`, where the string `client:8080` was meant.
     var isNameAndPort: Bool {
         guard let (name, port) = nameAndValue, UInt16(port) != nil else { return false }
-        return Spelling.nearest(to: name, among: ["from", "ports"]) == nil
+        return Spelling.closestMatch(to: name, in: ["from", "ports"]) == nil
     }
 
     /// The name and value of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil for any other value.
@@ -252,16 +260,16 @@ extension YAMLValue {
     }
 
     /// Runs `body`, and converts a parse error into a problem at this value's line.
-    package func withErrorLine<T>(
+    package func attachingLineToErrors<T>(
         _ body: () throws(ConfigurationError) -> T
     ) throws(ConfigurationProblem) -> T {
         do {
             return try body()
         } catch {
             var fix = error.fix
-            if let variable = text.flatMap(ShellSyntaxDetector.variable) {
+            if let variable = text.flatMap(ShellSyntaxDetector.firstVariableReference) {
                 fix = "use a literal value, because \(variable) isn't expanded here"
-            } else if let oddity = text.flatMap(TextFileNormalizer.unusualCharacter) {
+            } else if let oddity = text.flatMap(TextFileNormalizer.unusualCharacterDescription) {
                 fix = "replace \(oddity) with its ASCII equivalent"
             }
             throw ConfigurationProblem(line: line, error.what, fix: fix)

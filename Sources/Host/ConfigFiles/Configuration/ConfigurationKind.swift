@@ -10,8 +10,8 @@ package enum ConfigurationKind {
 
     /// Determines the kind of a file. A file that can't be parsed is treated as a workload's config, whose compiler reports the error.
     package init(_ bytes: [UInt8]) {
-        let plain = TextFileNormalizer.withPlainSpaces(bytes) ?? bytes
-        guard let root = try? YAMLDocument.read(plain, atMost: Limits.policyBytesMaximum),
+        let plain = TextFileNormalizer.replacingNonASCIISpaces(bytes) ?? bytes
+        guard let root = try? YAMLDocument.parse(plain, atMost: Limits.policyBytesMaximum),
             case .mapping(let pairs) = root.content
         else {
             self = .workload

@@ -12,24 +12,24 @@ extension ConfigurationCompiler {
 
     /// Parses a health check given as a string, a list of command words, or a mapping with Docker's keys. Returns nil if the
     /// check is disabled.
-    static func healthCheck(_ value: YAMLValue) throws(ConfigurationProblem) -> HealthCheck? {
+    static func parseHealthCheck(_ value: YAMLValue) throws(ConfigurationProblem) -> HealthCheck? {
         switch value.content {
         case .text:
-            let text = try text(value, "health")
-            return try value.withErrorLine { () throws(ConfigurationError) in
+            let text = try requireString(value, "health")
+            return try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseHealthCheck(text)
             }
         case .list(let items):
             var words: [String] = []
-            for item in items { words.append(try text(item, "health", allowsEmpty: !words.isEmpty)) }
-            return try value.withErrorLine { () throws(ConfigurationError) in
+            for item in items { words.append(try requireString(item, "health", allowsEmpty: !words.isEmpty)) }
+            return try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseHealthCheck(words: words)
             }
-        case .mapping(let pairs): return try healthCheck(pairs, line: value.line)
+        case .mapping(let pairs): return try parseHealthCheck(pairs, line: value.line)
         }
     }
 
-    private static func healthCheck(
+    private static func parseHealthCheck(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> HealthCheck? {
         // Accept underscores in keys, because Docker writes `start_period`.
@@ -40,8 +40,8 @@ extension ConfigurationCompiler {
             let key = String(name.map { $0 == "_" ? "-" : $0 })
             return (YAMLValue(content: .text(key, isPlain: isPlain), line: pair.key.line), pair.value)
         }
-        let values = try uniqueKeys(dashed, known: keys, what: "health")
-        if let value = values["disable"], try isTrue(value, "disable") { return nil }
+        let values = try valuesByUniqueKey(dashed, knownKeys: keys, context: "health")
+        if let value = values["disable"], try parseBoolean(value, "disable") { return nil }
         guard let test = values["test"] else {
             throw ConfigurationProblem(
                 line: line, "health has no test",
@@ -51,36 +51,36 @@ extension ConfigurationCompiler {
             throw ConfigurationProblem(
                 line: test.line, "test can't be a mapping", fix: "use a URL or a command")
         }
-        guard var check = try healthCheck(test) else { return nil }
-        func read(
+        guard var check = try parseHealthCheck(test) else { return nil }
+        func readDuration(
             _ name: String, _ place: WritableKeyPath<HealthCheck, MonotonicTime.Duration>
         ) throws(ConfigurationProblem) {
             guard let value = values[name] else { return }
-            let text = try text(value, name)
-            check[keyPath: place] = try value.withErrorLine { () throws(ConfigurationError) in
+            let text = try requireString(value, name)
+            check[keyPath: place] = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseDuration(text)
             }
         }
-        try read("interval", \.interval)
-        try read("timeout", \.timeout)
-        try read("start-period", \.startPeriod)
-        try read("start-interval", \.startInterval)
+        try readDuration("interval", \.interval)
+        try readDuration("timeout", \.timeout)
+        try readDuration("start-period", \.startPeriod)
+        try readDuration("start-interval", \.startInterval)
         if let value = values["retries"] {
-            let text = try text(value, "retries")
+            let text = try requireString(value, "retries")
             guard let retries = UInt32(text) else {
                 throw ConfigurationProblem(
                     line: value.line, "retries: \(text) is not a number", fix: "write retries: 3")
             }
             check.retries = retries
         }
-        if let value = values["program"] { check.program = try text(value, "program") }
-        if let value = values["restart"] { check.restarts = try isTrue(value, "restart") }
+        if let value = values["program"] { check.program = try requireString(value, "program") }
+        if let value = values["restart"] { check.restarts = try parseBoolean(value, "restart") }
         if let error = check.validationError { throw ConfigurationProblem(line: line, error) }
         return check
     }
 
-    static func isTrue(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> Bool {
-        let word = try text(value, key).lowercased()
+    static func parseBoolean(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> Bool {
+        let word = try requireString(value, key).lowercased()
         if ["true", "yes", "on"].contains(word) { return true }
         if ["false", "no", "off"].contains(word) { return false }
         throw ConfigurationProblem(

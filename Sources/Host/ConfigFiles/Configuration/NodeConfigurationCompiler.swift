@@ -18,11 +18,11 @@ package struct NodeConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String
     ) throws(ConfigurationFailure) -> NodeConfiguration {
-        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = NodeConfigurationCompiler()
             var configuration = NodeConfiguration()
             do throws(ConfigurationProblem) {
-                configuration = try compiler.configuration(bytes)
+                configuration = try compiler.parseConfiguration(bytes)
             } catch {
                 compiler.problems.append(error)
             }
@@ -34,28 +34,28 @@ package struct NodeConfigurationCompiler {
         }
     }
 
-    private mutating func configuration(
+    private mutating func parseConfiguration(
         _ bytes: [UInt8]
     ) throws(ConfigurationProblem) -> NodeConfiguration {
-        let root = try YAMLDocument.read(bytes)
+        let root = try YAMLDocument.parse(bytes)
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
                 line: root.line,
                 "the file must contain a mapping, but contains \(root.isNull ? "no value" : root.errorDescription)",
                 fix: "start with \"mesh: 1\", then one key per line")
         }
-        let values = try ConfigurationCompiler.uniqueKeys(
-            pairs, known: NodeConfigurationCompiler.keys, what: "a node's config file")
-        try ConfigurationCompiler.checkSchema(pairs.first, line: root.line)
+        let values = try ConfigurationCompiler.valuesByUniqueKey(
+            pairs, knownKeys: NodeConfigurationCompiler.keys, context: "a node's config file")
+        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: root.line)
         var configuration = NodeConfiguration()
         for key in NodeConfigurationKey.all {
             guard let value = values[key.name] else { continue }
-            configuration[keyPath: key.field] = entries(value, key)
+            configuration[keyPath: key.field] = parseEntries(value, key)
         }
         return configuration
     }
 
-    private mutating func entries(_ value: YAMLValue, _ key: NodeConfigurationKey) -> [String] {
+    private mutating func parseEntries(_ value: YAMLValue, _ key: NodeConfigurationKey) -> [String] {
         var items = [value]
         if case .list(let list) = value.content { items = list }
         var parsed: [String] = []
@@ -66,8 +66,9 @@ package struct NodeConfigurationCompiler {
                         line: item.line, "\(key.name) has more than \(Limits.nodeSeedsMaximum) entries",
                         fix: "remove some entries")
                 }
-                let text = try ConfigurationCompiler.text(item, key.name)
-                parsed.append(try item.withErrorLine { () throws(ConfigurationError) in try key.read(text) })
+                let text = try ConfigurationCompiler.requireString(item, key.name)
+                parsed.append(
+                    try item.attachingLineToErrors { () throws(ConfigurationError) in try key.read(text) })
             } catch {
                 problems.append(error)
             }

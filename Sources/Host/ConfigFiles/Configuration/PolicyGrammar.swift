@@ -8,7 +8,7 @@ import Workloads
 
 package enum PolicyGrammar {
     /// Parses a duration such as `90s`, `10m`, `2h` or `7d`.
-    package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
+    package static func parseDuration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let units: [String: Double] = ["s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000]
         guard text.dropLast().allSatisfy(\.isNumber),
             let total = DurationText.milliseconds(text, units: units),
@@ -20,7 +20,7 @@ package enum PolicyGrammar {
         return .milliseconds(UInt64(total))
     }
 
-    package static func reason(_ text: String) throws(ConfigurationError) -> String {
+    package static func validatedReason(_ text: String) throws(ConfigurationError) -> String {
         guard text.utf8.count <= Limits.policyReasonBytesMaximum else {
             throw ConfigurationError(
                 "the reason has \(text.utf8.count) bytes",
@@ -30,7 +30,7 @@ package enum PolicyGrammar {
     }
 
     /// Parses a `namespace/name` pattern. Both parts are required, and each may be `*`.
-    package static func pattern(
+    package static func parseIdentityPattern(
         _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> IdentityPattern {
         let isWhole = if case .workload = MeshDNSNames.parse(text, namespace: "") { true } else { false }
@@ -45,22 +45,22 @@ package enum PolicyGrammar {
         return try ConfigurationGrammar.parseWorkloadPattern(text, namespace: "", trustDomain: trustDomain)
     }
 
-    package static func pattern(
+    package static func parseIdentityPattern(
         _ value: YAMLValue, _ key: String, trustDomain: String?
     ) throws(ConfigurationProblem) -> IdentityPattern {
-        let text = try ConfigurationCompiler.text(value, key)
-        return try value.withErrorLine { () throws(ConfigurationError) in
-            try pattern(text, trustDomain: trustDomain)
+        let text = try ConfigurationCompiler.requireString(value, key)
+        return try value.attachingLineToErrors { () throws(ConfigurationError) in
+            try parseIdentityPattern(text, trustDomain: trustDomain)
         }
     }
 
     /// Parses the subject of a revocation. `kind` is `identity`, `instance`, `issuer` or `serial`.
-    package static func revocationSubject(
-        _ kind: String, _ text: String, trustDomain: String?
+    package static func parseRevocationSubject(
+        kind: String, _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> PolicyRevocation.Subject {
         switch kind {
         case "identity":
-            let pattern = try pattern(text, trustDomain: trustDomain)
+            let pattern = try parseIdentityPattern(text, trustDomain: trustDomain)
             guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
                 throw ConfigurationError(
                     "\"\(text)\" is a pattern, and a revocation is permanent",
@@ -90,7 +90,7 @@ package enum PolicyGrammar {
     }
 
     /// Runs `body`, and converts a parse error into a command error with the usage exit code.
-    package static func withUsageError<Value>(
+    package static func mappingToUsageError<Value>(
         _ body: () throws(ConfigurationError) -> Value
     ) throws(CommandError) -> Value {
         do throws(ConfigurationError) { return try body() } catch {
@@ -103,13 +103,13 @@ package enum PolicyGrammar {
 
 extension PolicyGrammar {
     /// Parses the name of an enumeration's case.
-    package static func choice<Choice>(
+    package static func parseChoice<Choice>(
         _ value: YAMLValue, _ key: String, _ choices: [Choice], _ name: KeyPath<Choice, String>
     ) throws(ConfigurationProblem) -> Choice {
-        let text = try ConfigurationCompiler.text(value, key)
+        let text = try ConfigurationCompiler.requireString(value, key)
         guard let choice = choices.first(where: { $0[keyPath: name] == text.lowercased() }) else {
             let names = choices.map { $0[keyPath: name] }
-            let near = Spelling.nearest(to: text, among: names)
+            let near = Spelling.closestMatch(to: text, in: names)
             throw ConfigurationProblem(
                 line: value.line, "unknown \(key) value \"\(text.prefix(80))\"",
                 fix: near.map { "did you mean \"\($0)\"?" } ?? "use \(names.joined(separator: " or "))")
@@ -117,7 +117,7 @@ extension PolicyGrammar {
         return choice
     }
 
-    package static func items(
+    package static func requireList(
         _ value: YAMLValue, _ key: String, example: String, atMost maximum: Int
     ) throws(ConfigurationProblem) -> [YAMLValue] {
         guard case .list(let items) = value.content else {
@@ -134,7 +134,7 @@ extension PolicyGrammar {
     }
 
     /// Returns the entries of a non-empty list. A single value is treated as a list of one.
-    package static func oneOrMore(
+    package static func requireOneOrMoreItems(
         _ value: YAMLValue, _ key: String, atMost maximum: Int
     ) throws(ConfigurationProblem) -> [YAMLValue] {
         guard case .list(let items) = value.content else { return [value] }
@@ -146,20 +146,21 @@ extension PolicyGrammar {
         return items
     }
 
-    package static func mapping(
-        _ value: YAMLValue, known: [String], what: String, example: String
+    package static func requireMapping(
+        _ value: YAMLValue, knownKeys known: [String], context what: String, example: String
     ) throws(ConfigurationProblem) -> [String: YAMLValue] {
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(
                 line: value.line, "\(what) must be a mapping, but is \(value.errorDescription)",
                 fix: "write \(example)")
         }
-        return try ConfigurationCompiler.uniqueKeys(pairs, known: known, what: what)
+        return try ConfigurationCompiler.valuesByUniqueKey(pairs, knownKeys: known, context: what)
     }
 
     /// Parses a UTC time in whole seconds, such as `2026-01-31T12:00:00Z`.
-    package static func time(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> WallTime {
-        let text = try ConfigurationCompiler.text(value, key)
+    package static func parseTime(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> WallTime
+    {
+        let text = try ConfigurationCompiler.requireString(value, key)
         guard let seconds = WallTime.seconds(rfc3339: text), seconds >= 0 else {
             throw ConfigurationProblem(
                 line: value.line, "\(key) is \(value.errorDescription), which is not a valid time",

@@ -11,7 +11,7 @@ enum ShellSyntaxDetector {
     ]
 
     /// Returns the first variable or home directory reference in `text`: `${HOME}`, `$HOME` or `~`.
-    static func variable(in text: String) -> String? {
+    static func firstVariableReference(in text: String) -> String? {
         if text == "~" || text.hasPrefix("~/") { return "~" }
         let parts = text.split(separator: "$", omittingEmptySubsequences: false).dropFirst()
         for part in parts {
@@ -33,7 +33,8 @@ enum ShellSyntaxDetector {
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
         var notes: [ConfigurationProblem] = []
         if first.word.contains(" "), command.count == 1 {
-            let words = Spelling.words(first.word).map(ConfigYAMLWriter.scalarText).joined(separator: ", ")
+            let words = Spelling.splitCommandLine(first.word).map(ConfigYAMLWriter.scalarText).joined(
+                separator: ", ")
             notes.append(
                 ConfigurationProblem(
                     line: first.line,
@@ -41,12 +42,12 @@ enum ShellSyntaxDetector {
                     fix: "write [\(words)], unless that is the program's name"))
         }
         for (word, line) in command {
-            if let what = unexpandedShellSyntax(word, by: program) {
+            if let what = unexpandedShellSyntax(in: word, program: program) {
                 notes.append(
                     ConfigurationProblem(
                         line: line, "command contains \(what), which is passed to the program literally",
                         fix: "use a literal value, or run a shell: [sh, -c, \"exec …\"]"))
-            } else if let what = TextFileNormalizer.unusualCharacter(in: word) {
+            } else if let what = TextFileNormalizer.unusualCharacterDescription(in: word) {
                 notes.append(
                     ConfigurationProblem(
                         line: line, "command contains \(what) in \"\(word.prefix(80))\"",
@@ -57,10 +58,10 @@ enum ShellSyntaxDetector {
     }
 
     /// Returns the part of a word that only a shell would interpret, if any.
-    private static func unexpandedShellSyntax(_ word: String, by program: String) -> String? {
+    private static func unexpandedShellSyntax(in word: String, program: String) -> String? {
         if interpreters.contains(program) { return nil }
         if ["|", "||", "&&", ";", "&", ">", ">>", "<", "2>&1", "2>"].contains(word) { return word }
         if program.contains("="), word.hasSuffix(program) { return "the assignment \(word)" }
-        return variable(in: word) ?? (word.contains("$(") ? "$(…)" : nil)
+        return firstVariableReference(in: word) ?? (word.contains("$(") ? "$(…)" : nil)
     }
 }

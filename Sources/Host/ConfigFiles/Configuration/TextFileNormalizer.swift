@@ -14,9 +14,9 @@ import Primitives
 
 package enum TextFileNormalizer {
     /// Returns the text converted to UTF-8, without its byte-order mark.
-    package static func utf8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> [UInt8] {
+    package static func convertToUTF8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> [UInt8] {
         if bytes.starts(with: mark) { return Array(bytes.dropFirst(mark.count)) }
-        guard let encoding = encoding(bytes) else { return bytes }
+        guard let encoding = detectWideEncoding(bytes) else { return bytes }
         let units = stride(from: 0, to: bytes.count - encoding.width + 1, by: encoding.width).map { index in
             let unit = bytes[index..<index + encoding.width]
             return (encoding.isBigEndian ? Array(unit) : unit.reversed()).reduce(UInt32(0)) {
@@ -37,12 +37,13 @@ package enum TextFileNormalizer {
     }
 
     /// Decodes a line-oriented file, and normalizes all line endings to `\n`. Invalid UTF-8 is tolerated only in `#` comments.
-    package static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
+    package static func decodeText(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String
+    {
         guard bytes.count <= limit else {
             throw ConfigurationProblem(
                 line: 1, "the file is longer than \(limit) bytes", fix: "split it, or use another file")
         }
-        let plain = withPlainLineEnds(try utf8(bytes))
+        let plain = normalizingLineEndings(try convertToUTF8(bytes))
         if let text = String(validating: plain, as: UTF8.self) { return text }
         for (index, line) in plain.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
             let comment = line.indices.first {
@@ -58,7 +59,7 @@ package enum TextFileNormalizer {
         return String(decoding: plain, as: UTF8.self)
     }
 
-    private static func withPlainLineEnds(_ bytes: [UInt8]) -> [UInt8] {
+    private static func normalizingLineEndings(_ bytes: [UInt8]) -> [UInt8] {
         guard bytes.contains(13) else { return bytes }
         return bytes.indices.compactMap { index in
             bytes[index] != 13 ? bytes[index] : index + 1 < bytes.count && bytes[index + 1] == 10 ? nil : 10
@@ -69,7 +70,8 @@ package enum TextFileNormalizer {
     private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
 
     /// Detects an encoding with multi-byte code units; nil for UTF-8.
-    private static func encoding(_ bytes: [UInt8]) -> (name: String, width: Int, isBigEndian: Bool)? {
+    private static func detectWideEncoding(_ bytes: [UInt8]) -> (name: String, width: Int, isBigEndian: Bool)?
+    {
         let zeros = bytes.prefix(4).map { $0 == 0 }
         if bytes.starts(with: [0xFF, 0xFE, 0, 0]) || zeros == [false, true, true, true] {
             return ("UTF-32", 4, false)
@@ -87,33 +89,33 @@ package enum TextFileNormalizer {
     }
 
     /// Runs `body` on a file's bytes. If that fails and the file has non-ASCII spaces next to YAML syntax, retries with plain spaces.
-    package static func compile<Compiled>(
+    package static func retryingWithPlainSpaces<Compiled>(
         _ bytes: [UInt8], _ body: ([UInt8]) throws(ConfigurationFailure) -> Compiled
     ) throws(ConfigurationFailure) -> Compiled {
         do {
             return try body(bytes)
         } catch {
-            guard let plain = withPlainSpaces(bytes) else { throw error }
+            guard let plain = replacingNonASCIISpaces(bytes) else { throw error }
             return try body(plain)
         }
     }
 
     /// Replaces non-ASCII spaces next to YAML syntax with plain spaces, and removes zero-width ones. Returns nil if nothing
     /// changes or the text can't be decoded.
-    package static func withPlainSpaces(_ bytes: [UInt8]) -> [UInt8]? {
-        guard let utf8 = try? utf8(bytes), let text = String(validating: utf8, as: UTF8.self) else {
+    package static func replacingNonASCIISpaces(_ bytes: [UInt8]) -> [UInt8]? {
+        guard let utf8 = try? convertToUTF8(bytes), let text = String(validating: utf8, as: UTF8.self) else {
             return nil
         }
         let scalars = Array(text.unicodeScalars)
         var plain = String.UnicodeScalarView()
         var isChanged = false
         for (index, scalar) in scalars.enumerated() {
-            guard isNonASCIISpace(scalar), isNextToSyntax(index, scalars) else {
+            guard isNonASCIISpace(scalar), isNextToYAMLSyntax(index, scalars) else {
                 plain.append(scalar)
                 continue
             }
             isChanged = true
-            if !isInvisible(scalar) { plain.append(" ") }
+            if !isZeroWidth(scalar) { plain.append(" ") }
         }
         return isChanged ? Array(String(plain).utf8) : nil
     }
@@ -122,13 +124,13 @@ package enum TextFileNormalizer {
     static func isNonASCIISpace(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.value {
         case 0xA0, 0x2000...0x200A, 0x202F, 0x205F, 0x3000: true
-        default: isInvisible(scalar)
+        default: isZeroWidth(scalar)
         }
     }
 
     /// Describes a non-ASCII space or a leading typographic quote in `text`, as word processors and web pages insert. Returns nil
     /// if there is neither.
-    static func unusualCharacter(in text: String) -> String? {
+    static func unusualCharacterDescription(in text: String) -> String? {
         if text.unicodeScalars.contains(where: isNonASCIISpace) { return "a non-ASCII space" }
         let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"
         if let first = text.first, quotes.contains(first) { return "a typographic quote" }
@@ -136,7 +138,7 @@ package enum TextFileNormalizer {
     }
 
     /// Returns `text` without leading and trailing non-ASCII spaces.
-    package static func trimmed(_ text: String) -> String {
+    package static func trimmingNonASCIISpaces(_ text: String) -> String {
         guard let first = text.unicodeScalars.first, let last = text.unicodeScalars.last,
             isNonASCIISpace(first) || isNonASCIISpace(last)
         else { return text }
@@ -146,11 +148,11 @@ package enum TextFileNormalizer {
     }
 
     /// Whether the character has zero width.
-    private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
+    private static func isZeroWidth(_ scalar: Unicode.Scalar) -> Bool {
         [0x200B, 0x2060, 0xFEFF].contains(scalar.value)
     }
 
-    private static func isNextToSyntax(_ index: Int, _ scalars: [Unicode.Scalar]) -> Bool {
+    private static func isNextToYAMLSyntax(_ index: Int, _ scalars: [Unicode.Scalar]) -> Bool {
         let isSpace = { (scalar: Unicode.Scalar) in scalar == " " || scalar == "\t" || isNonASCIISpace(scalar)
         }
         let before = scalars[..<index].last { !isSpace($0) }

@@ -63,17 +63,17 @@ package enum YAMLDocument {
     /// Parses the single document in `bytes`, and returns its root.
     ///
     /// - Parameter beginning: the expected first line, which is suggested if the file is empty.
-    package static func read(
+    package static func parse(
         _ bytes: [UInt8], atMost maximum: Int = Limits.configurationBytesMaximum,
-        beginning: String = "mesh: 1"
+        expectedFirstLine beginning: String = "mesh: 1"
     ) throws(ConfigurationProblem) -> YAMLValue {
         guard bytes.count <= maximum else {
             throw ConfigurationProblem(
                 line: 1, "the file is larger than \(maximum) bytes", fix: "shorten it"
             )
         }
-        let bytes = try TextFileNormalizer.utf8(bytes)
-        let text = try validText(bytes)
+        let bytes = try TextFileNormalizer.convertToUTF8(bytes)
+        let text = try decodeValidatedUTF8(bytes)
         try rejectAliasBombs(bytes)
         do {
             // Keep the parser alive, because it owns the anchors that the nodes reference weakly.
@@ -83,7 +83,7 @@ package enum YAMLDocument {
                     throw ConfigurationProblem(
                         line: 1, "the file is empty", fix: "start with \"\(beginning)\"")
                 }
-                return try convertNode(root, within: 1, depth: 0)
+                return try convertNode(root, parentLine: 1, depth: 0)
             }
         } catch let problem as ConfigurationProblem {
             throw problem
@@ -95,7 +95,7 @@ package enum YAMLDocument {
     }
 
     /// Decodes UTF-8. Rejects ASCII control characters other than tabs and line ends, because YAML forbids them and editors hide them.
-    package static func validText(_ bytes: [UInt8]) throws(ConfigurationProblem) -> String {
+    package static func decodeValidatedUTF8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> String {
         guard let text = String(validating: bytes, as: UTF8.self) else {
             // Find the invalid line. Lines can be validated separately, because the newline byte is never part of another character.
             let lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
@@ -107,14 +107,14 @@ package enum YAMLDocument {
         let isControl = { (byte: UInt8) in byte < 0x20 && !"\t\n\r".utf8.contains(byte) || byte == 0x7F }
         if let index = bytes.firstIndex(where: isControl) {
             throw ConfigurationProblem(
-                line: line(of: index, in: bytes),
+                line: lineNumber(ofByteAt: index, in: bytes),
                 "the file contains a control character (0x\([bytes[index]].hex))",
                 fix: "remove it, or write it as an escape inside double quotes")
         }
         return text
     }
 
-    package static func line(of index: Int, in bytes: [UInt8]) -> Int {
+    package static func lineNumber(ofByteAt index: Int, in bytes: [UInt8]) -> Int {
         1 + bytes[..<min(index, bytes.count)].count { $0 == UInt8(ascii: "\n") }
     }
 
@@ -128,14 +128,15 @@ package enum YAMLDocument {
             if bytes[index] == UInt8(ascii: "*") { aliases += 1 }
             guard anchors <= 8 || aliases == 0, aliases <= 32 || anchors == 0 else {
                 throw ConfigurationProblem(
-                    line: line(of: index, in: bytes), "the file appears to have too many anchors and aliases",
+                    line: lineNumber(ofByteAt: index, in: bytes),
+                    "the file appears to have too many anchors and aliases",
                     fix: "write each value out")
             }
         }
     }
 
     private static func convertNode(
-        _ node: Node, within line: Int, depth: Int
+        _ node: Node, parentLine line: Int, depth: Int
     ) throws(ConfigurationProblem) -> YAMLValue {
         let line = node.mark?.line ?? line
         guard depth < 8 else {
@@ -150,19 +151,19 @@ package enum YAMLDocument {
             try rejectExplicitTag(node, "str", line)
             let isPlain = scalar.style == .plain
             // Trim non-ASCII spaces from an unquoted string, because YAML trims only U+0020.
-            let text = isPlain ? TextFileNormalizer.trimmed(scalar.string) : scalar.string
+            let text = isPlain ? TextFileNormalizer.trimmingNonASCIISpaces(scalar.string) : scalar.string
             return YAMLValue(content: .text(text, isPlain: isPlain), line: line)
         case .sequence(let sequence):
             try rejectExplicitTag(node, "seq", line)
             var values: [YAMLValue] = []
-            for item in sequence { values.append(try convertNode(item, within: line, depth: depth + 1)) }
+            for item in sequence { values.append(try convertNode(item, parentLine: line, depth: depth + 1)) }
             return YAMLValue(content: .list(values), line: line)
         case .mapping(let mapping):
             try rejectExplicitTag(node, "map", line)
             var pairs: [(key: YAMLValue, value: YAMLValue)] = []
             for (key, item) in mapping {
-                let key = try convertNode(key, within: line, depth: depth + 1)
-                pairs.append((key, try convertNode(item, within: key.line, depth: depth + 1)))
+                let key = try convertNode(key, parentLine: line, depth: depth + 1)
+                pairs.append((key, try convertNode(item, parentLine: key.line, depth: depth + 1)))
             }
             return YAMLValue(content: .mapping(pairs), line: line)
         case .alias:
@@ -192,19 +193,19 @@ extension ConfigurationProblem {
                 fix: "remove the ``` lines")
             return
         }
-        func isTab(_ mark: Mark) -> Bool {
+        func isTabIndented(_ mark: Mark) -> Bool {
             lines.dropFirst(mark.line - 1).first?.first { $0 != " " } == "\t"
         }
-        func followsVariable(_ mark: Mark) -> Bool {
+        func isNearVariableReference(_ mark: Mark) -> Bool {
             lines.prefix(mark.line).suffix(2).contains { $0.contains("${") }
         }
         switch error {
-        case .scanner(_, _, let mark, _) where followsVariable(mark),
-            .parser(_, _, let mark, _) where followsVariable(mark):
+        case .scanner(_, _, let mark, _) where isNearVariableReference(mark),
+            .parser(_, _, let mark, _) where isNearVariableReference(mark):
             self.init(
                 line: mark.line, "invalid YAML at ${…}, and variables aren't expanded here",
                 fix: "use a literal value, or put the text in \"quotes\"")
-        case .scanner(_, _, let mark, _) where isTab(mark):
+        case .scanner(_, _, let mark, _) where isTabIndented(mark):
             self.init(
                 line: mark.line, "invalid YAML: the line is indented with a tab", fix: "indent with spaces"
             )
@@ -212,7 +213,7 @@ extension ConfigurationProblem {
             self.init(
                 line: mark.line,
                 "invalid YAML: \(context.map { $0.text + ", " } ?? "")\(problem)",
-                fix: ConfigurationProblem.advice(problem: problem, context: context?.text ?? ""))
+                fix: ConfigurationProblem.suggestedFix(problem: problem, context: context?.text ?? ""))
         case .composer(_, let problem, let mark, _) where problem.contains("another document"):
             self.init(
                 line: mark.line, "the file has more than one document",
@@ -237,7 +238,7 @@ extension ConfigurationProblem {
         }
     }
 
-    private static func advice(problem: String, context: String) -> String {
+    private static func suggestedFix(problem: String, context: String) -> String {
         if problem.contains("nesting level") { return "reduce the nesting" }
         if context.contains("alias") { return "put a pattern that starts with * in \"quotes\"" }
         if context.contains("anchor") { return "put a string that starts with & in \"quotes\"" }

@@ -22,10 +22,10 @@ package struct HostPeer {
     package let runs: [IdentityPattern]
     package var operates: [IdentityPattern] = []
 
-    package func mayRun(_ workloads: [String]) -> Bool { HostPeer.covers(runs, workloads) }
-    package func mayOperate(_ workloads: [String]) -> Bool { HostPeer.covers(operates, workloads) }
+    package func mayRun(_ workloads: [String]) -> Bool { HostPeer.patternsMatchAll(runs, workloads) }
+    package func mayOperate(_ workloads: [String]) -> Bool { HostPeer.patternsMatchAll(operates, workloads) }
 
-    private static func covers(_ patterns: [IdentityPattern], _ workloads: [String]) -> Bool {
+    private static func patternsMatchAll(_ patterns: [IdentityPattern], _ workloads: [String]) -> Bool {
         !workloads.isEmpty
             && workloads.allSatisfy { text in
                 (try? WorkloadName(argument: text)).map { name in patterns.contains { $0.matches(name) } }
@@ -45,9 +45,9 @@ package struct HostPeer {
     }
 
     /// Returns this host, as its own issuer certificate describes it.
-    package static func local(_ paths: MeshPaths) -> HostPeer? {
+    package static func localHost(_ paths: MeshPaths) -> HostPeer? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
-        return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
+        return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.nowInWholeSeconds())
     }
 }
 
@@ -67,17 +67,17 @@ package final class HostLink {
     /// The peer's verified certificates: its issuer's, then its operator key's.
     private var proved: [Certificate] = []
 
-    /// Connects to `host`. A job of the host agent connects through the `SharedCaller`; otherwise a separate workload is started
+    /// Connects to `host`. A job of the host agent connects through the `SharedHostDialer`; otherwise a separate workload is started
     /// for the link.
     package convenience init(to host: String, _ paths: MeshPaths) throws {
-        let loan = SharedCaller.CallerReference(for: host)
+        let loan = SharedHostDialer.WorkloadReference(for: host)
         var isConnected: Bool = false
         defer { if !isConnected { loan?.reportFailure() } }
         if let connection = try loan?.dial() {
             try self.init(connection, to: host, paths)
             carrier = loan
         } else {
-            let socket = try HostSocket(calling: [host], paths)
+            let socket = try HostAgentSocketProvider(calling: [host], paths)
             try self.init(try socket.dial(host), to: host, paths)
             carrier = socket
         }
@@ -113,30 +113,30 @@ package final class HostLink {
             }
         }
         transport = state.split()
-        try exchangeProofs(isCaller: isCaller, paths)
+        try exchangeIdentityProofs(isCaller: isCaller, paths)
     }
 
     deinit { if isCaller { close(stream.descriptor) } }
 
-    private func exchangeProofs(isCaller: Bool, _ paths: MeshPaths) throws {
+    private func exchangeIdentityProofs(isCaller: Bool, _ paths: MeshPaths) throws {
         guard let files = try TrustFiles(paths), let issuer = files.issuer else {
             throw CommandError("this host is not in a domain", fix: "see mesh hosts")
         }
-        func proof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
+        func identityProof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
             let body = transport.handshakeHash + [isCaller ? 1 : 0]
             let signed = SignedBytes(body: body, context: .volumeLink, signedBy: key)
             return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
         }
-        var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile)))]
+        var proofs = [identityProof(issuer, SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile)))]
         // When accepting a connection, ignore an unreadable operator key, so that the host still answers other hosts.
         if let key = isCaller ? try OperatorKey.loadOrCreate(paths) : try? OperatorKey.loadOrCreate(paths) {
-            proofs.append(proof(key.certificate, key.key))
+            proofs.append(identityProof(key.certificate, key.key))
         }
         try send(CBOR.array(proofs).encoded())
-        proved = HostLink.certificates(
+        proved = HostLink.verifiedCertificates(
             in: try receive(atMost: HostLink.recordBytes),
             signing: transport.handshakeHash + [isCaller ? 0 : 1])
-        try checkPeer(paths)
+        try verifyPeerCertificates(paths)
         // Abort when the peer's heartbeats stop. Otherwise a transfer from a lost home host would keep the volume's copy locked,
         // and block a failover.
         stream.isPeerAlive = { [host = peer.host] in
@@ -146,10 +146,10 @@ package final class HostLink {
     }
 
     /// Verifies the peer's certificates against the current trust bundle and policy.
-    package func checkPeer(_ paths: MeshPaths) throws {
+    package func verifyPeerCertificates(_ paths: MeshPaths) throws {
         let revoked = StoredPolicies.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
-            var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
+            var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.nowInWholeSeconds())
         else {
             throw CommandError("the peer has no valid certificate for this domain", fix: "see mesh hosts")
         }
@@ -161,10 +161,10 @@ package final class HostLink {
     }
 
     /// Disables the link's check that the peer is alive, for callers that check this themselves.
-    package func stopWatchingPeer() { stream.isPeerAlive = nil }
+    package func disablePeerLivenessCheck() { stream.isPeerAlive = nil }
 
     /// Returns those of the first two certificates in `proofs` whose keys have signed exactly `body`.
-    static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
+    static func verifiedCertificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
         guard let items = try? CBOR(canonical: proofs).asArray else { return [] }
         return items.prefix(2).compactMap { item in
             guard let fields = try? CBORFields(array: item, count: 2),

@@ -5,7 +5,7 @@ import Placement
 import Primitives
 
 package enum HostMessage: Equatable {
-    package enum Acceptance: UInt64 {
+    package enum AcceptedVolumeScope: UInt64 {
         /// Only the volumes whose use is blocked.
         case held = 0
         /// All volumes, on a host that is about to become their home host.
@@ -41,7 +41,7 @@ package enum HostMessage: Equatable {
     /// Asks which of these paths exist. The response is `bytes` with a 1 or a 0 for each path.
     case findPaths([String])
     /// Asks the home host to accept its current directories as the data of the group's volumes.
-    case accept(volume: String, Acceptance)
+    case accept(volume: String, AcceptedVolumeScope)
     /// Asks the host where bind mounts originated to replace the user's directories with the volumes' data. The response is
     /// `bytes` with a message for the user.
     case returnToOrigin(volume: String)
@@ -180,7 +180,7 @@ package enum HostMessage: Equatable {
         case 132: self = try .expecting(bytes: fields.unsigned(0))
         case 134: self = try .unchanged(VolumeRecord(fields.item(0)), digest: fields.bytes(1))
         case 133: self = try .notice(fields.text(0))
-        case 22: self = try .blocks(fields.array(0).map(HostMessage.numbers))
+        case 22: self = try .blocks(fields.array(0).map(HostMessage.decodeBlockNumbers))
         case 23:
             self = try .renewed(
                 hosts: fields.texts(0, "names"), time: fields.unsigned(1),
@@ -190,7 +190,7 @@ package enum HostMessage: Equatable {
         }
     }
 
-    private static func numbers(_ item: CBOR) throws(CBORError) -> [UInt64] {
+    private static func decodeBlockNumbers(_ item: CBOR) throws(CBORError) -> [UInt64] {
         let fields = try CBORFields(array: item, of: "blocks", atLeast: 1)
         let numbers = fields.elements.compactMap(\.asUnsigned)
         try fields.require(numbers.count == fields.count, "block")

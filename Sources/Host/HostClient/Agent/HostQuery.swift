@@ -17,7 +17,7 @@ package struct HostQuery: Equatable {
         case ownFiles
         // A request that carries a `DataDiscardRequest`.
         case discard
-        // A query with a single response, handled by `RunRecords`.
+        // A query with a single response, handled by `OneOffRunRecords`.
         case runs
         // A request that carries an `UpgradeRequest`.
         case upgrade
@@ -56,5 +56,7 @@ extension JSON {
     package var bytes: [UInt8] { Array(description.utf8) }
 
     /// Adds the reporting host to this entry; unchanged for the local host.
-    package func taggedWithHost(_ host: String?) -> JSON { host.map { adding(["host": .text($0)]) } ?? self }
+    package func taggedWithHost(_ host: String?) -> JSON {
+        host.map { addingMembers(["host": .text($0)]) } ?? self
+    }
 }

@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 package struct ExecSession {
-    package enum End: Equatable {
+    package enum ExitReason: Equatable {
         /// The program exited with this wait(2) status.
         case program(waitStatus: Int32)
         /// The workload exited before the program did.
@@ -22,27 +22,27 @@ package struct ExecSession {
     }
 
     private let socket: LauncherCommandSocket
-    private let terminal: CallersTerminal?
+    private let terminal: UserTerminal?
     private let signals: Int32
     private var input: StreamRelay?
     private var outputs: [StreamRelay] = []
 
     package init(
-        _ order: ProgramExecRequest, isInteractive: Bool, offer: InputOffer? = nil,
+        _ order: ProgramExecRequest, isInteractive: Bool, offer: PeekedStandardInput? = nil,
         at socket: LauncherCommandSocket
     )
         throws(CommandError)
     {
         self.socket = socket
         // Block the signals before changing the terminal's mode, so that no signal leaves it changed.
-        signals = InterceptedSignals.descriptor(
+        signals = InterceptedSignals.makeSignalDescriptor(
             order.hasTerminal
                 ? InterceptedSignals.ending + [SIGWINCH] : InterceptedSignals.ending + [SIGUSR1, SIGUSR2])
         var streams = try ProgramStreams(owner: socket.owner)
         if order.hasTerminal {
             let pseudo = try PseudoTerminal(owner: socket.owner)
             streams.useTerminal(pseudo, isInteractive: isInteractive)
-            terminal = CallersTerminal(of: pseudo)
+            terminal = UserTerminal(of: pseudo)
         } else {
             try streams.usePipes(isInteractive: isInteractive, offer: offer)
             terminal = nil
@@ -62,7 +62,7 @@ package struct ExecSession {
 
     // MARK: Forwarding streams and signals
 
-    package mutating func run() throws(CommandError) -> End {
+    package mutating func run() throws(CommandError) -> ExitReason {
         terminal?.enterRawMode()
         defer { terminal?.restoreMode() }
         while true {
@@ -75,17 +75,17 @@ package struct ExecSession {
             if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.transferBytes() }
             if polled[1].isReady, let end = try receiveExitReport() {
                 for index in outputs.indices { outputs[index].drain() }
-                input?.acceptOfferIfRead()
-                try checkOutputs()
+                input?.consumePeekedInputIfRead()
+                try throwIfOutputFailed()
                 return end
             }
-            try checkOutputs()
+            try throwIfOutputFailed()
         }
     }
 
     /// Throws if the program's output couldn't be written. The program would otherwise block forever, or succeed although its
     /// output was lost.
-    private func checkOutputs() throws(CommandError) {
+    private func throwIfOutputFailed() throws(CommandError) {
         // Ignore EIO, which a terminal reports after a hangup; the program then gets SIGHUP.
         guard let code = outputs.compactMap(\.writeError).first(where: { $0 != EIO }) else { return }
         throw CommandError(
@@ -105,7 +105,7 @@ package struct ExecSession {
         }
     }
 
-    private func receiveExitReport() throws(CommandError) -> End? {
+    private func receiveExitReport() throws(CommandError) -> ExitReason? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(socket.descriptor, &buffer, buffer.count, 0)
         if count < 0, errno == EINTR { return nil }
@@ -125,10 +125,10 @@ package struct ExecSession {
     // MARK: Exiting
 
     /// Terminates this process with the program's exit code or signal.
-    package static func exitLikeProgram(_ end: End) -> Never {
+    package static func exitLikeProgram(_ end: ExitReason) -> Never {
         switch end {
         case .workload:
-            Notices.send("mesh: the program was terminated because the workload exited\n")
+            UserNotices.send("mesh: the program was terminated because the workload exited\n")
             exit(128 + SIGKILL)
         case .program(let status):
             let signal = status & 0x7F
@@ -153,7 +153,7 @@ package struct ExecSession {
 package enum InterceptedSignals {
     package static let ending = [SIGINT, SIGQUIT, SIGTERM, SIGHUP]
 
-    package static func descriptor(_ signals: [Int32]) -> Int32 {
+    package static func makeSignalDescriptor(_ signals: [Int32]) -> Int32 {
         var taken = sigset_t()
         sigemptyset(&taken)
         for signal in signals {

@@ -24,10 +24,10 @@ package struct LauncherCommandSocket {
                 found.append((instance, socket))
             }
         }
-        func rank(_ instance: Instance) -> (UInt32, UInt64) {
+        func selectionOrder(_ instance: Instance) -> (UInt32, UInt64) {
             (instance.number ?? .max, Instance.launcherRecord(in: instance.directory)?.begun ?? .max)
         }
-        guard let first = found.min(by: { rank($0.instance) < rank($1.instance) }) else {
+        guard let first = found.min(by: { selectionOrder($0.instance) < selectionOrder($1.instance) }) else {
             throw LauncherCommandSocket.notFoundError(name, in: paths)
         }
         for other in found where other.socket != first.socket { close(other.socket) }
@@ -46,7 +46,7 @@ package struct LauncherCommandSocket {
 
     private static func notFoundError(_ name: String, in paths: MeshPaths) -> CommandError {
         do throws(CommandError) {
-            let running = try Instance.named(name, in: paths)
+            let running = try Instance.instances(matching: name, in: paths)
             return CommandError(
                 "\(running[0].workload) is not accepting requests: "
                     + "it was started by an earlier release, or is stopping",

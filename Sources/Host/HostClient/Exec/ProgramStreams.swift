@@ -32,16 +32,16 @@ package struct ProgramStreams {
         outputs = [StreamRelay(from: terminal.own, to: STDOUT_FILENO, endsSink: false)]
     }
 
-    mutating func usePipes(isInteractive: Bool, offer: InputOffer?) throws(CommandError) {
+    mutating func usePipes(isInteractive: Bool, offer: PeekedStandardInput?) throws(CommandError) {
         if let offer {
             // This process keeps the read end too, so that a program that closes its input causes no SIGPIPE.
-            let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+            let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
             program[0] = reading
             input = StreamRelay(offering: offer, to: writing, watch: FirstReadDetector(writing))
         } else if isInteractive {
             program[0] = STDIN_FILENO
             if !ProgramStreams.isPassedDirectly(STDIN_FILENO) {
-                let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+                let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
                 program[0] = reading
                 made.append(reading)
                 _ = fcntl(writing, F_SETFL, O_NONBLOCK)
@@ -51,7 +51,7 @@ package struct ProgramStreams {
         for stream in [STDOUT_FILENO, STDERR_FILENO] {
             program[Int(stream)] = stream
             guard !ProgramStreams.isPassedDirectly(stream) else { continue }
-            let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+            let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
             program[Int(stream)] = writing
             made.append(writing)
             _ = fcntl(reading, F_SETFL, O_NONBLOCK)
@@ -75,7 +75,7 @@ package struct ProgramStreams {
     }
 
     /// Returns a new pipe's read end and write end.
-    package static func pipe(owner: UInt32) throws(CommandError) -> (Int32, Int32) {
+    package static func makePipe(owner: UInt32) throws(CommandError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
             throw CommandError(

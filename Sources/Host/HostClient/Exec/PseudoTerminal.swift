@@ -26,7 +26,7 @@ package struct PseudoTerminal {
 
 /// The terminal in which the user started the command. While the program has a pseudo-terminal, the user's terminal is in raw
 /// mode and only forwards keys.
-package struct CallersTerminal {
+package struct UserTerminal {
     private let descriptor: Int32
     /// The program's pseudo-terminal; nil if the program runs on another host.
     private let programs: PseudoTerminal?

@@ -10,7 +10,7 @@ struct StreamRelay {
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
     /// The standard input that is offered but not yet consumed; nil once the program has read, and for any other stream.
-    private var offer: InputOffer?
+    private var offer: PeekedStandardInput?
     private var watch: FirstReadDetector?
     /// The error of the write that ended the relay, if any.
     private(set) var writeError: Int32?
@@ -23,8 +23,8 @@ struct StreamRelay {
 
     /// Creates a relay that offers standard input to `sink`.
     ///
-    /// - Parameter watch: nil if the caller detects the first read in another way, and calls `acceptOffer`.
-    init(offering offer: InputOffer, to sink: Int32, watch: FirstReadDetector?) {
+    /// - Parameter watch: nil if the caller detects the first read in another way, and calls `consumePeekedInput`.
+    init(offering offer: PeekedStandardInput, to sink: Int32, watch: FirstReadDetector?) {
         self.init(from: STDIN_FILENO, to: sink, endsSink: true)
         (self.offer, self.watch) = (offer, watch)
         _ = fcntl(sink, F_SETFL, O_NONBLOCK)
@@ -44,31 +44,31 @@ struct StreamRelay {
 
     /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read
     /// doesn't make the pipe writable.
-    mutating func acceptOfferIfRead() {
-        if awaitsRead, watch?.detectRead(of: offer?.offered ?? 0) == true { acceptOffer() }
+    mutating func consumePeekedInputIfRead() {
+        if awaitsRead, watch?.detectRead(bytesWritten: offer?.offered ?? 0) == true { consumePeekedInput() }
     }
 
-    mutating func acceptOffer() {
+    mutating func consumePeekedInput() {
         offer?.consumeOfferedBytes()
         offer = nil
     }
 
     mutating func transferBytes() {
-        if awaitsRead { return acceptOfferIfRead() }
-        if waiting.isEmpty, !read() { return }
+        if awaitsRead { return consumePeekedInputIfRead() }
+        if waiting.isEmpty, !readFromSource() { return }
         flush()
     }
 
     /// Copies the remaining bytes, once no more will be written.
     mutating func drain() {
-        while !hasEnded, read() { flush() }
+        while !hasEnded, readFromSource() { flush() }
     }
 
     /// Reads from the source into `waiting`. Returns false if nothing was read.
-    private mutating func read() -> Bool {
+    private mutating func readFromSource() -> Bool {
         if let offer {
             guard let first = offer.peek() else { return false }
-            if first.isEmpty { end() }
+            if first.isEmpty { finishRelaying() }
             waiting = first[...]
             return !first.isEmpty
         }
@@ -76,7 +76,7 @@ struct StreamRelay {
         let count = Glibc.read(source, &buffer, buffer.count)
         if count < 0, errno == EAGAIN || errno == EINTR { return false }
         guard count > 0 else {
-            end()
+            finishRelaying()
             return false
         }
         waiting = buffer[..<count]
@@ -90,13 +90,13 @@ struct StreamRelay {
             if count < 0, errno == EAGAIN { return }
             guard count > 0 else {
                 (waiting, writeError) = ([], errno)
-                return end()
+                return finishRelaying()
             }
             waiting = waiting.dropFirst(count)
         }
     }
 
-    private mutating func end() {
+    private mutating func finishRelaying() {
         hasEnded = true
         if endsSink { close(sink) }
     }

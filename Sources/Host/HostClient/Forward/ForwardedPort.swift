@@ -28,7 +28,9 @@ package struct ForwardedPort: Equatable {
         var parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count > 1, !parts.contains("") || text.hasPrefix("[") else { throw wrong }
         let target = parts.suffix(2).joined(separator: ":")
-        guard case .workload(let callee, let port)? = try? Destination(parsing: target, namespace: namespace)
+        guard
+            case .workload(let callee, let port)? = try? ExplainDestination(
+                parsing: target, namespace: namespace)
         else { throw wrong }
         guard port.protocol == .tcp else {
             throw CommandError("\(target) is UDP", fix: "only TCP ports can be forwarded", exitCode: 64)
@@ -56,13 +58,13 @@ package struct ForwardedPort: Equatable {
     private static let loopback = IPAddress(v4: 0x7F00_0001)
 
     /// Returns the target, such as `db:5432`. The callee's namespace is omitted if it equals `namespace`.
-    package func target(from namespace: String) -> String {
+    package func targetText(relativeTo namespace: String) -> String {
         "\(callee.namespace == namespace ? callee.name : callee.description):\(calleePort)"
     }
 }
 
 /// A forwarded port that is open.
-package struct OpenedPort {
+package struct ForwardedPortListener {
     package let forwarded: ForwardedPort
     package let port: UInt16
     package let listener: Int32
@@ -74,7 +76,7 @@ package struct OpenedPort {
 
     package init(_ forwarded: ForwardedPort) throws(CommandError) {
         guard let wanted = forwarded.port else {
-            (port, listener) = try OpenedPort.listenOnFirstFreePort(forwarded)
+            (port, listener) = try ForwardedPortListener.listenOnFirstFreePort(forwarded)
             var settled = forwarded
             settled.port = port
             self.forwarded = settled
@@ -82,9 +84,9 @@ package struct OpenedPort {
         }
         self.forwarded = forwarded
         port = wanted
-        listener = OpenedPort.listen(forwarded.address, wanted)
+        listener = ForwardedPortListener.listen(forwarded.address, wanted)
         guard listener < 0 else { return }
-        throw OpenedPort.failure(errno, forwarded, wanted)
+        throw ForwardedPortListener.listenError(errno, forwarded, wanted)
     }
 
     private static func listen(_ address: IPAddress, _ port: UInt16) -> Int32 {
@@ -103,14 +105,15 @@ package struct OpenedPort {
             switch errno {
             case EACCES where port < lowPorts: port += 8_000
             case EADDRINUSE where port < .max: port += 1
-            case let code: throw failure(code, forwarded, port)
+            case let code: throw listenError(code, forwarded, port)
             }
         }
     }
 
     private static let lowPorts: UInt16 = 1_024
 
-    private static func failure(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> CommandError {
+    private static func listenError(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> CommandError
+    {
         let target = "\(forwarded.callee.name):\(forwarded.calleePort)"
         let fix =
             switch code {
@@ -126,7 +129,7 @@ package struct OpenedPort {
     }
 }
 
-extension OpenedPort {
+extension ForwardedPortListener {
     /// Wraps a listener that isn't bound to a port of the host.
     package init(_ forwarded: ForwardedPort, listener: Int32) {
         self.forwarded = forwarded

@@ -11,16 +11,16 @@ package struct GuestInstance {
     package let guest: KnownGuest
 
     /// Returns the guests that this host's node knows, or an empty list if the node can't be queried.
-    package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
+    package static func knownGuests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
         // Query only if some host is known to accept guests, because a node of an earlier release would let the query time out.
-        guard KnownHosts.saved(paths).values.contains(where: \.acceptsGuests) else { return [] }
+        guard KnownHosts.savedHostsOrEmpty(paths).values.contains(where: \.acceptsGuests) else { return [] }
         return (try? NodeQuery.guests(paths, includingStranded: includingStranded).guests) ?? []
     }
 
     package static func all(in paths: MeshPaths) -> [GuestInstance] {
         // Commands in a domain without guest tokens don't query the node.
         guard FileStatus(paths.sharedGuestTokensFile) != nil else { return [] }
-        return guests(paths).flatMap { guest in
+        return knownGuests(paths).flatMap { guest in
             guest.instances.map { GuestInstance(workload: $0.workload, id: $0.id, guest: guest) }
         }.sorted { ($0.workload, $0.guest.name) < ($1.workload, $1.guest.name) }
     }
@@ -28,7 +28,7 @@ package struct GuestInstance {
     /// Returns the guest instances that match `text`.
     ///
     /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID with at least four digits.
-    package static func named(_ text: String, in paths: MeshPaths) -> [GuestInstance] {
+    package static func instances(matching text: String, in paths: MeshPaths) -> [GuestInstance] {
         let name: String = MeshDNSNames.replacingUnderscores(text)
         return all(in: paths).filter {
             [$0.workload.description, $0.workload.name].contains(name)
@@ -53,7 +53,7 @@ extension [GuestInstance] {
         guard !isEmpty else { return "" }
         var table = Table(["WORKLOAD", "INSTANCE", "GUEST", "CONNECTED TO", "SINCE"])
         for instance in self {
-            table.add([
+            table.addRow([
                 instance.workload.description, instance.id.bytes.prefix(4).hex, instance.guest.name,
                 instance.guest.host, instance.since,
             ])
@@ -88,7 +88,7 @@ extension [GuestInstance] {
 
 extension GuestTokenStore {
     /// The guest tokens that this host's node has saved for its current domain.
-    package static func tokens(_ paths: MeshPaths) throws(CommandError) -> [SharedGuestToken] {
+    package static func savedTokens(_ paths: MeshPaths) throws(CommandError) -> [SharedGuestToken] {
         let file: String = paths.sharedGuestTokensFile
         guard FileStatus(file) != nil else { return [] }
         let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestTokenStoreBytesMaximum)

@@ -11,7 +11,7 @@ import Workloads
 package struct DomainManagers {
     package let files: TrustFiles
     package let hosts: [KnownHost]
-    /// The reason why this host can't run workloads, if any. See `HostMembership.problem`.
+    /// The reason why this host can't run workloads, if any. See `HostMembership.membershipProblem`.
     let problem: Finding?
     let revoked: Set<[UInt8]>
 
@@ -21,7 +21,7 @@ package struct DomainManagers {
         self.files = files
         hosts = (try? NodeQuery.hosts(paths)) ?? []
         revoked = StoredPolicies.revokedKeyIDs(paths)
-        problem = HostMembership.problem(paths)
+        problem = HostMembership.membershipProblem(paths)
     }
 
     package var roster: ManagerRoster { files.bundle.roster }
@@ -60,7 +60,7 @@ package struct DomainManagers {
     /// Returns the managers that have responded within the last ten minutes, each with the time left until a takeover is allowed.
     ///
     /// - Parameter ending: the key IDs of issuers to treat as revoked.
-    package func takeoverDelays(besides ending: [[UInt8]] = []) -> [(
+    package func takeoverDelays(treatingAsRevoked ending: [[UInt8]] = []) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
         let silence = Limits.takeoverSilence.shortened(
@@ -128,7 +128,8 @@ package struct DomainManagers {
     }
 
     /// Waits until the trust bundle's manager roster satisfies `isDone`. Returns false on timeout.
-    package static func wait(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool) -> Bool
+    package static func waitForRoster(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool)
+        -> Bool
     {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         repeat {

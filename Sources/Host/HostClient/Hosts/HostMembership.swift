@@ -10,9 +10,12 @@ import SystemIO
 import Workloads
 
 package enum HostMembership {
-    package static func dismissal(_ paths: MeshPaths) -> HostExclusionReason? {
+    package static func exclusionReason(_ paths: MeshPaths) -> HostExclusionReason? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
-        if OriginalHost.restoration(in: paths.replacedFile, of: issuer.signingKey) != nil { return .replaced }
+        if OriginalHostProbe.readRestorationRecord(from: paths.replacedFile, issuer: issuer.signingKey) != nil
+        {
+            return .replaced
+        }
         let trust = OrderVerifier(bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
@@ -20,13 +23,13 @@ package enum HostMembership {
 
     /// Returns a finding if this host is excluded from the domain, or if its certificate is invalid and must be renewed with a
     /// join token. Otherwise returns nil.
-    package static func problem(_ paths: MeshPaths) -> Finding? {
-        if let dismissal = dismissal(paths) {
+    package static func membershipProblem(_ paths: MeshPaths) -> Finding? {
+        if let dismissal = exclusionReason(paths) {
             return .bad("host", dismissal.problemDescription, fix: dismissal.fix)
         }
-        guard let files = try? TrustFiles(paths), let issuer = invalidIssuer(files) else { return nil }
+        guard let files = try? TrustFiles(paths), let issuer = issuerNeedingRenewal(files) else { return nil }
         let fault: String =
-            issuer.notAfter <= KeyFiles.now()
+            issuer.notAfter <= KeyFiles.nowInWholeSeconds()
             ? "expired at \(issuer.notAfter.rfc3339)" : "is not valid until \(issuer.notBefore.rfc3339)"
         return .bad(
             "host", "this host's certificate \(fault), so nothing starts here",
@@ -35,8 +38,8 @@ package enum HostMembership {
 
     /// Returns this host's certificate if it isn't valid now and must be renewed with a join token. That excludes managers, which
     /// renew their own, and domains with an offline root, which use `mesh trust sign`.
-    package static func invalidIssuer(_ files: TrustFiles) -> Certificate? {
-        guard let issuer = files.issuer, case let now = KeyFiles.now(),
+    package static func issuerNeedingRenewal(_ files: TrustFiles) -> Certificate? {
+        guard let issuer = files.issuer, case let now = KeyFiles.nowInWholeSeconds(),
             issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,
             !files.hasRootKey,
             !files.bundle.roster.managers.contains(where: { $0.hostKeyID == issuer.signingKey.keyID })
@@ -57,7 +60,7 @@ package enum HostMembership {
 
 extension CommandOutput {
     /// Returns this output with `problem` appended as a warning and exit code 1, or unchanged if `problem` is nil.
-    package func failing(by problem: Finding?) -> CommandOutput {
+    package func markedFailed(by problem: Finding?) -> CommandOutput {
         guard let problem else { return self }
         return CommandOutput(text: text, exitCode: 1, warning: warning + problem.warning)
     }

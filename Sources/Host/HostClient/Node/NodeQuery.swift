@@ -86,12 +86,12 @@ package struct NodeQuery: ~Copyable {
 
 extension KnownHosts {
     /// Returns the hosts that this host's node has saved, by name. The result is empty if the file is missing or unreadable.
-    package static func saved(_ paths: MeshPaths) -> [String: KnownHost] {
-        (try? read(paths)) ?? [:]
+    package static func savedHostsOrEmpty(_ paths: MeshPaths) -> [String: KnownHost] {
+        (try? readSavedHosts(paths)) ?? [:]
     }
 
     /// Returns the saved hosts by name. Throws if the file exists but is unreadable or damaged.
-    package static func read(_ paths: MeshPaths) throws(CommandError) -> [String: KnownHost] {
+    package static func readSavedHosts(_ paths: MeshPaths) throws(CommandError) -> [String: KnownHost] {
         guard FileStatus(paths.knownHostsFile) != nil else { return [:] }
         let bytes: [UInt8] = try FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
         guard let known = try? KnownHosts(canonical: bytes) else {

@@ -10,12 +10,12 @@ import Workloads
 
 package enum StoredPolicies {
     /// Returns the current policy after verifying its signature, or nil if the domain has none yet.
-    package static func read(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
-        try all(paths).validPolicies.first
+    package static func currentPolicy(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
+        try allPolicies(paths).validPolicies.first
     }
 
     /// Returns all stored policies, including concurrent ones that were signed on hosts that hadn't heard of each other.
-    package static func all(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
+    package static func allPolicies(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
         guard let files = try TrustFiles(paths) else { return [] }
         var policies: [SignedPolicy] = []
         for path in paths.policyFiles where FileStatus(path) != nil {
@@ -39,8 +39,8 @@ package enum StoredPolicies {
     }
 
     /// Returns all stored policies, merged and compiled for authorization decisions.
-    package static func compiled(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
-        let policies = try all(paths)
+    package static func compiledPolicy(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
+        let policies = try allPolicies(paths)
         guard let first = policies.first, let document = PolicyDocument.merged(policies) else { return nil }
         return CompiledPolicy(document, head: first.head)
     }

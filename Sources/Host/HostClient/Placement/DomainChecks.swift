@@ -12,7 +12,8 @@ package enum DomainChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         do {
             guard let runner = try RunnerClient(paths) else {
-                guard !StoredOrders.specs(in: paths).isEmpty, HostMembership.dismissal(paths) == nil else {
+                guard !StoredOrders.specs(in: paths).isEmpty, HostMembership.exclusionReason(paths) == nil
+                else {
                     return []
                 }
                 return [
@@ -22,7 +23,7 @@ package enum DomainChecks {
                 ]
             }
             var found: [Finding] =
-                try updateFindings(DomainHosts(own: runner)) + systemWorkloadFindings(paths)
+                try failedUpdateFindings(DomainHosts(own: runner)) + systemWorkloadFindings(paths)
             guard let domain = try DomainHosts(runner) else { return found }
             let hosts: [ViewedHost] = try domain.allHosts()
             guard !hosts.isEmpty else {
@@ -35,13 +36,13 @@ package enum DomainChecks {
             let isAlone: Bool = hosts.count > 2 && hosts.filter(\.isAlive).count <= 1
             found += hosts.filter { !$0.isAlive }.map { unresponsiveHostFinding(of: $0, isAlone: isAlone) }
             // Skip services that wait for a decision about their data, because `VolumeChecks` reports them.
-            found += try PendingWorkload.all(domain).filter { !$0.isHeld }.map { work in
+            found += try WaitingWorkload.all(domain).filter { !$0.isHeld }.map { work in
                 .bad(
                     "services", "\(work.workload) waits: \(work.reason)",
                     fix: work.advice.isEmpty
                         ? "see mesh why \(work.workload)" : work.advice.joined(separator: "; "))
             }
-            return try found + updateFindings(domain)
+            return try found + failedUpdateFindings(domain)
         } catch {
             let failure = CommandError(error)
             return [.bad("domain", failure.what, fix: failure.fix)]
@@ -64,7 +65,7 @@ package enum DomainChecks {
             fix: HostLoad.prefixingOverloadNote("\(doubt)if \(name) is off, \(remedy)"))
     }
 
-    private static func updateFindings(_ hosts: DomainHosts) throws -> [Finding] {
+    private static func failedUpdateFindings(_ hosts: DomainHosts) throws -> [Finding] {
         try hosts.allHosts().filter(\.isAlive).map(\.hostStatus).flatMap { host in
             host.setbacks.compactMap { setback in
                 guard case .notUpdated(let reason) = setback.cause else { return nil }

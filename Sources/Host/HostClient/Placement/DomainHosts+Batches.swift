@@ -32,8 +32,8 @@ extension DomainHosts {
     }
 
     /// Fetches an order from the runner without verifying it, because the runner already has.
-    package func acceptedOrder(_ request: RunnerRequest) throws(CommandError) -> PlacementOrder? {
-        guard case .order(let bytes?) = try ask(request) else { return nil }
+    package func fetchAcceptedOrder(_ request: RunnerRequest) throws(CommandError) -> PlacementOrder? {
+        guard case .order(let bytes?) = try sendToRunner(request) else { return nil }
         return PlacementOrder(accepted: bytes)
     }
 
@@ -58,14 +58,14 @@ extension DomainHosts {
             orders[index].restartsInPlace = entry.restartsInPlace
             orders[index].isPause = entry.isPause
             (orders[index].hostKeyID, orders[index].hostRun) = (entry.hostKeyID, entry.hostRun)
-            requests.append(.stage(try encoded(orders[index]), expecting: entry.expected?.digest ?? 0))
+            requests.append(.stage(try encodeAndSign(orders[index]), expecting: entry.expected?.digest ?? 0))
             if let fallback = entry.fallback {
                 var next = PlacementOrder(
                     domain: orders[index].domain, issuedAt: orders[index].fallbackTime, subject: fallback)
                 next.origin = orders[index].origin.map {
                     PlacementOrder.Origin(host: $0.host, after: orders[index])
                 }
-                requests.append(.stageFormer(try encoded(next)))
+                requests.append(.stageFormer(try encodeAndSign(next)))
             } else if let former = entry.former {
                 requests.append(.stageFormer(former))
             }
@@ -73,8 +73,8 @@ extension DomainHosts {
         guard try runner.supportsBatches() else {
             return try submitOneByOne(entries, requests)
         }
-        for request in requests { _ = try runner.ask(request) }
-        return try ask(.commit) == .done
+        for request in requests { _ = try runner.sendRequest(request) }
+        return try sendToRunner(.commit) == .done
     }
 
     /// Submits the orders one at a time, for a `mesh-runner` of an earlier release that doesn't support batches.
@@ -83,12 +83,12 @@ extension DomainHosts {
     {
         for entry in entries {
             guard let name = (entry.subject.spec ?? entry.expected?.spec)?.workload else { continue }
-            let current: PlacementOrder.Subject? = try acceptedOrder(.order(name))?.subject
+            let current: PlacementOrder.Subject? = try fetchAcceptedOrder(.order(name))?.subject
             guard current?.digest ?? 0 == entry.expected?.digest ?? 0 else { return false }
         }
         for request in requests {
-            if case .stage(let order, _) = request { _ = try ask(.place(order)) }
-            if case .stageFormer(let order) = request { _ = try ask(.placeFormer(order)) }
+            if case .stage(let order, _) = request { _ = try sendToRunner(.place(order)) }
+            if case .stageFormer(let order) = request { _ = try sendToRunner(.placeFormer(order)) }
         }
         return true
     }

@@ -19,7 +19,8 @@ extension DomainHosts {
     ) throws {
         var entries: [BatchEntry] = []
         for name in names {
-            guard let last = try acceptedOrder(.order(name)), last.spec != nil, let next = try derive(last)
+            guard let last = try fetchAcceptedOrder(.order(name)), last.spec != nil,
+                let next = try derive(last)
             else { continue }
             var entry = BatchEntry(
                 next.continuingLease(of: last.spec, at: VolumeRecords.currentMilliseconds),
@@ -37,7 +38,7 @@ extension DomainHosts {
     /// - Parameter keyID: see `PlacementOrder.hostKeyID`.
     /// - Returns: the new settings.
     @discardableResult
-    package func changeHost(
+    package func changeHostSettings(
         _ name: String, keyID: [UInt8]? = nil, _ derive: (inout OrderedHostSettings) throws -> Void
     ) throws -> OrderedHostSettings {
         // A local host order omits the host's name, so that it survives a rename of the host.

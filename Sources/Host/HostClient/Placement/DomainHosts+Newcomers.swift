@@ -19,14 +19,15 @@ extension DomainHosts {
         var isTold = false
         // Poll, because only the node knows which hosts are new, and it doesn't report changes.
         try runner.wait(
-            deadline: begin + DomainHosts.beginningMilliseconds, recheck: RunnerClient.clockRecheck
+            deadline: begin + DomainHosts.beginningMilliseconds,
+            recheckMilliseconds: RunnerClient.clockRecheck
         ) { () throws(CommandError) in
-            let names = try silentNewHosts()
+            let names = try newHostsWithoutStatus()
             if names.isEmpty { return true }
             let duration = MonotonicTime.millisecondsExcludingSuspend() - begin
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
-                Notices.send(
+                UserNotices.send(
                     "mesh: waiting for the first status report from \(names.joined(separator: ", "))\n")
             }
             return false
@@ -35,17 +36,17 @@ extension DomainHosts {
 
     /// Returns whether a host that has just joined has no final answer yet. Such a host sends its first status late, and then
     /// briefly lacks the key to decrypt the order.
-    func awaitsNewHost(_ answers: [HostPlacementReport]) -> Bool {
+    func isAwaitingNewHostReport(_ answers: [HostPlacementReport]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
-        return newHosts().contains { !heard.contains($0) }
+        return recentlyJoinedHosts().contains { !heard.contains($0) }
     }
 
-    private func silentNewHosts() throws(CommandError) -> [String] {
+    private func newHostsWithoutStatus() throws(CommandError) -> [String] {
         let heard = try allHosts().map(\.hostStatus.host)
-        let silent = newHosts().filter { !heard.contains($0) }
+        let silent = recentlyJoinedHosts().filter { !heard.contains($0) }
         guard !silent.isEmpty else { return [] }
         let givenUp = try placedWorkloads().formerStatuses.map(\.host)
-        let known = KnownHosts.saved(runner.paths)
+        let known = KnownHosts.savedHostsOrEmpty(runner.paths)
         return silent.filter { host in
             // A host's first announcement lists the workload names that it may run. The domain's first host lists only `*/*`.
             let names = known[host]?.names ?? []
@@ -56,7 +57,7 @@ extension DomainHosts {
 
     /// Returns the connected hosts that this host first saw within the last 30 s. On a host that has just joined, these are all
     /// connected hosts.
-    private func newHosts() -> [String] {
+    private func recentlyJoinedHosts() -> [String] {
         let now = Int64(WallTime.currentSeconds()) * 1_000
         return otherHosts().filter { host in
             host.isHere && abs(now - host.firstSeen.milliseconds) < DomainHosts.beginningMilliseconds

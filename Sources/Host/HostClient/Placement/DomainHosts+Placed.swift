@@ -10,7 +10,7 @@ import Workloads
 
 extension DomainHosts {
     package func placedWorkloads() throws(CommandError) -> PlacedWorkloadList {
-        guard case .placed(let list) = try ask(.placed) else { return PlacedWorkloadList() }
+        guard case .placed(let list) = try sendToRunner(.placed) else { return PlacedWorkloadList() }
         return list
     }
 

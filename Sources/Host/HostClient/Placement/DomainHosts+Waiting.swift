@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 extension DomainHosts {
-    package enum Outcome {
+    package enum DeploymentOutcome {
         case runs([PlacedInstance])
         case failed(String, fix: String)
     }
@@ -32,37 +32,39 @@ extension DomainHosts {
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
         awaitsOnlyLaunch: Bool = false, deadline: Int? = nil
-    ) throws(CommandError) -> Outcome {
+    ) throws(CommandError) -> DeploymentOutcome {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var version = version
         var isTold = false
         var retirement: ReplacedInstanceWait?
-        return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Outcome? in
+        return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
+            () throws(CommandError) -> DeploymentOutcome? in
             let view = try placerSnapshot()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try supersededOutcome(name, version) }
             let progress = view.rolloutProgress(
                 of: name, in: scope, requiresStableInstance: isChange, awaitsHealth: awaitsHealth)
             if progress.state == .done {
-                return try outcome(of: name, running: progress.running, view, &retirement, deadline: deadline)
+                return try rolloutOutcome(
+                    of: name, running: progress.running, view, &retirement, deadline: deadline)
             }
             if awaitsOnlyLaunch, let found = try launchedInstances(name, view), found.count >= progress.wanted
             {
                 // Don't wait for the replaced instances to exit. They run until the new instances are healthy, and this command
                 // doesn't wait for health.
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
-                return try outcome(of: name, running: found, view, &retirement, deadline: deadline)
+                return try rolloutOutcome(of: name, running: found, view, &retirement, deadline: deadline)
             }
             if let deadline, MonotonicTime.millisecondsExcludingSuspend() >= deadline {
                 return .failed(
                     "was not ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
             }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
-                try resolved(waitReason)
+                try resolvingUnknownDependency(waitReason)
             }
             let duration = MonotonicTime.millisecondsExcludingSuspend() - begin
             if scope == .host || duration > DomainHosts.answerMilliseconds,
-                let failure = try failure(
+                let failure = try deploymentFailure(
                     of: name, progress, waitReason, view,
                     hasSettled: duration > DomainHosts.examinationMilliseconds)
             {
@@ -83,9 +85,9 @@ extension DomainHosts {
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
                 let says = try waitReason.map { (waitReason) throws(CommandError) in
-                    "is waiting " + (try wording(of: waitReason))
+                    "is waiting " + (try waitDescription(for: waitReason))
                 }
-                Notices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
+                UserNotices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
             }
             return nil
         }
@@ -115,19 +117,20 @@ extension DomainHosts {
     /// Waits until a dependency is satisfied.
     ///
     /// - Returns: the reason if it won't be, otherwise nil.
-    package func wait(for need: StartDependency) throws(CommandError) -> String? {
+    package func waitForDependency(_ need: StartDependency) throws(CommandError) -> String? {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         var failure: String?
-        try runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
+        try runner.wait(deadline: nil, recheckMilliseconds: RunnerClient.clockRecheck) {
+            () throws(CommandError) in
             let view: HostPlacer = try placerSnapshot()
             guard !view.isDependencyMet(need, newestVersionOnly: true) else { return true }
             let reason: WaitReason = .need(need, view.dependencyState(of: need, in: scope))
             let hasFailed: Bool = view.instancesOfNewestVersion(of: need.workload).contains {
                 $0.claim.flags.contains(.failed)
             }
-            if reason.isStuck || hasFailed { failure = try wording(of: reason) }
+            if reason.isStuck || hasFailed { failure = try waitDescription(for: reason) }
             if MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.examinationMilliseconds,
-                let held = try pendingDependency(from: need, view)
+                let held = try blockedDependency(from: need, view)
             {
                 failure = "\(need.waitingPhrase) (\(held.reason))"
             }
@@ -138,8 +141,8 @@ extension DomainHosts {
 
     /// Returns a direct or transitive dependency that is blocked on its home host, if any. A blocked workload would otherwise
     /// appear to be starting.
-    private func pendingDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
-        -> PendingWorkload?
+    private func blockedDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
+        -> WaitingWorkload?
     {
         var chain: [WorkloadName] = [first.workload]
         while case .need(let next, _)? = view.waitReason(of: chain[chain.count - 1], in: scope),
@@ -147,11 +150,13 @@ extension DomainHosts {
         {
             chain.append(next.workload)
         }
-        return try PendingWorkload.blockedOnHomeHost(self).first { chain.contains($0.workload) }
+        return try WaitingWorkload.blockedOnHomeHost(self).first { chain.contains($0.workload) }
     }
 
     /// Returns a failure that explains why the order of this version is no longer current.
-    private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
+    private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError)
+        -> DeploymentOutcome
+    {
         var found: (host: String, setback: OrderProblemReport)?
         // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
         try runner.wait(
@@ -168,7 +173,7 @@ extension DomainHosts {
                 "was changed or removed by another command in the meantime",
                 fix: "see mesh ps, and apply it again")
         }
-        let what = setback.wording(on: scope == .host ? nil : host)
+        let what = setback.message(on: scope == .host ? nil : host)
         if case .overridden = setback.cause {
             return .failed(what, fix: "see mesh ps --wide, and apply it again")
         }
@@ -182,7 +187,7 @@ extension DomainHosts {
     }
 
     /// Waits until no live host has an instance of these workloads.
-    package func waitUntilEnded(_ names: [WorkloadName]) throws(CommandError) {
+    package func waitUntilInstancesExit(_ names: [WorkloadName]) throws(CommandError) {
         try runner.wait(deadline: nil) { () throws(CommandError) in
             try !allHosts().contains { host in
                 host.isAlive && host.hostStatus.assignments.keys.contains { names.contains($0.workload) }
@@ -191,7 +196,7 @@ extension DomainHosts {
     }
 
     /// Returns the unresponsive hosts that were running the workload according to their last status.
-    package func silentHosts(running name: WorkloadName) throws(CommandError) -> [String] {
+    package func unresponsiveHosts(running name: WorkloadName) throws(CommandError) -> [String] {
         try allHosts().filter { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) }.map(\.hostStatus.host)
             .sorted()
     }
@@ -199,16 +204,16 @@ extension DomainHosts {
     /// Returns a failure if the deployment can't succeed, or nil to keep waiting.
     ///
     /// - Parameter hasSettled: whether the home host has had time to examine the volumes since this order was sent.
-    private func failure(
+    private func deploymentFailure(
         of name: WorkloadName, _ progress: RolloutProgress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool
-    ) throws(CommandError) -> Outcome? {
+    ) throws(CommandError) -> DeploymentOutcome? {
         let fix = scope == .host ? "see mesh ps and the workload's output" : "see mesh why \(name)"
         let answers = view.placementReports(for: name)
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
         case .failed(let instance):
-            let state = try wording(ofFailed: instance)
+            let state = try failureDescription(of: instance)
             let rest =
                 progress.former.isEmpty
                 ? "" : "; \(progress.former.count) of \(progress.wanted) still run the previous version"
@@ -216,18 +221,18 @@ extension DomainHosts {
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused:
             guard scope == .domain else { break }
-            if awaitsNewHost(answers) { return nil }
+            if isAwaitingNewHostReport(answers) { return nil }
             reasons += hostsWithoutStatus(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain || hasSettled,
-                let waiting = try PendingWorkload.blockedOnHomeHost(self).first(where: { $0.workload == name }
+                let waiting = try WaitingWorkload.blockedOnHomeHost(self).first(where: { $0.workload == name }
                 ),
                 hasSettled || !waiting.isHeld
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
             }
             if hasSettled, case .need(let need, _)? = waitReason,
-                let held = try pendingDependency(from: need, view)
+                let held = try blockedDependency(from: need, view)
             {
                 return .failed(
                     "waits for \(held.workload), which cannot start: \(held.reason)",
@@ -240,7 +245,7 @@ extension DomainHosts {
                     "cannot start: \(refusal.reason)", fix: "the runner retries by itself; see mesh ps")
             }
             guard let waitReason, waitReason.isStuck else { return nil }
-            return .failed("waits \(try wording(of: waitReason))", fix: fix)
+            return .failed("waits \(try waitDescription(for: waitReason))", fix: fix)
         }
         let rest =
             progress.former.isEmpty
@@ -250,7 +255,7 @@ extension DomainHosts {
     }
 
     /// Looks up an unknown dependency in the domain, because a local workload may depend on a workload of the domain.
-    package func resolved(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
+    package func resolvingUnknownDependency(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)
         else {

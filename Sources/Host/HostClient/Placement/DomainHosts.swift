@@ -40,8 +40,8 @@ package struct DomainHosts {
         guard isPart || begins && (hasPendingInvites || DomainHosts.canJoinDeployments(paths)) else {
             return nil
         }
-        if !isPart { _ = try runner.ask(.takePart) }
-        if begins { ImageHost.startServer(runner) }
+        if !isPart { _ = try runner.sendRequest(.takePart) }
+        if begins { ImageServerWorkload.startServer(runner) }
         self.runner = runner
         scope = .domain
         hasJustBegun = !isPart
@@ -60,12 +60,12 @@ package struct DomainHosts {
         names.contains(.meshOwn) && names.count > 1
     }
 
-    package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
-        try runner.ask(scope == .host ? .own(request) : request)
+    package func sendToRunner(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
+        try runner.sendRequest(scope == .host ? .own(request) : request)
     }
 
     package func allHosts() throws(CommandError) -> [Host] {
-        guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
+        guard case .hosts(let hosts) = try sendToRunner(.hosts) else { return [] }
         return hosts.compactMap { host in
             (try? HostStatus(canonical: host.hostStatus)).map {
                 Host(hostStatus: $0, isAlive: host.isAlive, silence: host.silence)
@@ -82,7 +82,7 @@ package struct DomainHosts {
 
     /// Returns a workload's current order, or its previous order if `former` is set. Returns nil if there is none.
     package func order(of name: WorkloadName, former: Bool = false) throws(CommandError) -> PlacementOrder? {
-        guard case .order(let bytes?) = try ask(former ? .formerOrder(name) : .order(name)) else {
+        guard case .order(let bytes?) = try sendToRunner(former ? .formerOrder(name) : .order(name)) else {
             return nil
         }
         guard scope == .domain else { return try? PlacementOrder(unsigned: bytes) }
@@ -105,26 +105,26 @@ package struct DomainHosts {
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         if scope == .domain {
-            order.origin = ImageHost.ownName(runner.paths).map {
+            order.origin = ImageServerWorkload.localHostName(runner.paths).map {
                 PlacementOrder.Origin(host: $0, after: last)
             }
         }
         return order
     }
 
-    func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
+    func encodeAndSign(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
         guard scope == .domain else { return order.encodedUnsigned() }
         guard let key else {
             throw CommandError(
                 "this host has no operator key, so other hosts would reject its deployments",
-                fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(runner.paths, keyCommand: "mesh trust operator-key"))
         }
         return order.signed(by: key.key, certificate: key.certificate)
     }
 
     /// Resolves a workload name as a user typed it. A full name, or a name in the `default` namespace, takes precedence.
     /// Otherwise returns nil unless exactly one workload matches.
-    package func workload(called text: String) throws(CommandError) -> WorkloadName? {
+    package func resolveWorkloadName(_ text: String) throws(CommandError) -> WorkloadName? {
         let names = try placedWorkloads().works.map(\.workload)
         let text = InstanceName(text).workload
         if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
@@ -140,7 +140,7 @@ package struct DomainHosts {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !allHosts().isEmpty
         }
-        if isHeard { return try waitForOthers() }
+        if isHeard { return try waitForOtherHostStatuses() }
         throw CommandError(
             "timed out waiting for mesh/hosts to start on this host",
             fix: "see mesh logs hosts, and mesh ps --wide")
@@ -161,7 +161,7 @@ package struct DomainHosts {
 
     /// Waits up to 3 s for the other hosts' statuses, so that the first workloads don't all go to the hosts that report first.
     /// The wait is limited because hosts that take no part never report.
-    private func waitForOthers() throws(CommandError) {
+    private func waitForOtherHostStatuses() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000

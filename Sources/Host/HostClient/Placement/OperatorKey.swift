@@ -30,10 +30,10 @@ package struct OperatorKey {
         }
         guard files.hasRootKey else { return nil }
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
-        return try make(paths, files.bundle, by: root, for: [.everything], days: 365)
+        return try create(paths, files.bundle, by: root, for: [.everything], days: 365)
     }
 
-    package static func make(
+    package static func create(
         _ paths: MeshPaths, _ bundle: TrustBundle, by root: SigningKeyPair, for names: [IdentityPattern],
         days: UInt64
     ) throws -> OperatorKey {
@@ -47,7 +47,7 @@ package struct OperatorKey {
 
     /// Returns this host's operator key pair, creating it if it is missing or was revoked.
     package static func loadOrCreateKeyPair(_ paths: MeshPaths) throws -> SigningKeyPair {
-        try KeyFiles.signingPair(at: paths.placementKeyFile, paths)
+        try KeyFiles.loadOrCreateSigningKey(at: paths.placementKeyFile, paths)
     }
 
     /// Returns why the certificate doesn't currently authorize this key to deploy, or nil if it does.
@@ -63,12 +63,12 @@ package struct OperatorKey {
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
             return "the policy revokes it"
         }
-        let now = KeyFiles.now()
+        let now = KeyFiles.nowInWholeSeconds()
         if now >= certificate.notAfter { return "it has expired" }
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }
 
-    package func isAuthorized(_ subject: PlacementOrder.Subject) -> Bool {
+    package func isAuthorizedToSign(_ subject: PlacementOrder.Subject) -> Bool {
         let names = certificate.contents.names
         return switch subject {
         case .run(let spec, _, _): names.contains { $0.matches(spec.workload) }
@@ -77,19 +77,19 @@ package struct OperatorKey {
         }
     }
 
-    func order(_ subject: PlacementOrder.Subject) -> [UInt8] {
+    func signedOrder(for subject: PlacementOrder.Subject) -> [UInt8] {
         PlacementOrder(domain: bundle.id, issuedAt: WallTime.current(), subject: subject)
             .signed(by: key, certificate: certificate)
     }
 
     /// Re-signs an order that another key signed, in order to replace it. The timestamp advances no more than necessary.
-    package func signedAgain(_ order: PlacementOrder) -> [UInt8] {
+    package func orderSignedAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedAgain(by: key, certificate: certificate, in: bundle)
     }
 
     /// Returns a signed order whose timestamp directly follows `former`.
-    package func order(_ subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
-        signedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
+    package func signedOrder(for subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
+        orderSignedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }
 }
 
@@ -102,7 +102,7 @@ extension MeshPaths {
 
 extension KeyFiles {
     /// Returns the key pair in `file`, in the policy key directory. The key is created if it is missing or was revoked.
-    package static func signingPair(at file: String, _ paths: MeshPaths) throws(CommandError)
+    package static func loadOrCreateSigningKey(at file: String, _ paths: MeshPaths) throws(CommandError)
         -> SigningKeyPair
     {
         try makeDirectory(paths.policyKeyDirectory)
@@ -127,7 +127,8 @@ extension KeyFiles {
         by root: SigningKeyPair, for names: [IdentityPattern] = [], on host: [UInt8]?, days: UInt64
     ) throws -> Certificate {
         try CertificateContents(
-            operating: kind, in: bundle.trustDomain, key: key, names: names, on: host, at: KeyFiles.now(),
+            operating: kind, in: bundle.trustDomain, key: key, names: names, on: host,
+            at: KeyFiles.nowInWholeSeconds(),
             for: .seconds(days * 86_400), serial: try KeyFiles.randomSerial()
         ).signed(by: root)
     }

@@ -72,7 +72,7 @@ extension OrderProblemReport {
     /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.
-    package func wording(on host: String?) -> String {
+    package func message(on host: String?) -> String {
         let place = host.map { "on \($0) " } ?? ""
         let back = "; rolled back to the previous version"
         return switch cause {
@@ -100,7 +100,7 @@ extension DomainHosts {
         let view = try placerSnapshot()
         var wait = ""
         if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
-            wait = ", and waits " + (try wording(of: try resolved(waitReason)))
+            wait = ", and waits " + (try waitDescription(for: try resolvingUnknownDependency(waitReason)))
         }
         return view.placementReports(for: name).map { answer in
             HostExplanation(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
@@ -108,21 +108,22 @@ extension DomainHosts {
     }
 
     /// Returns the text that follows `waits`, such as `for shop/db to be healthy, which is starting`.
-    package func wording(of waitReason: WaitReason) throws(CommandError) -> String {
+    package func waitDescription(for waitReason: WaitReason) throws(CommandError) -> String {
         switch waitReason {
         case .need(let need, let state):
-            let how = try wording(of: state, need)
+            let how = try dependencyDescription(for: state, need)
             return need.waitingPhrase + (how.isEmpty ? "" : ", which \(how)")
         case .trial(let tried, true):
             return
                 "to be updated, and still runs the previous version, "
-                + "because \(tried.slot) \(try wording(ofFailed: tried))"
+                + "because \(tried.slot) \(try failureDescription(of: tried))"
         case .trial(let tried, false): return "to be updated until \(tried.slot) has run successfully"
         case .budget(let wait): return "to be updated: \(wait.reason)"
         }
     }
 
-    private func wording(of state: WaitReason.DependencyState, _ need: StartDependency) throws(CommandError)
+    private func dependencyDescription(for state: WaitReason.DependencyState, _ need: StartDependency)
+        throws(CommandError)
         -> String
     {
         switch state {
@@ -133,16 +134,16 @@ extension DomainHosts {
         case .lost: return "is not running on any host"
         case .instance(nil, _): return ""
         case .instance(let instance?, let isStuck):
-            if isStuck { return try wording(ofFailed: instance) }
+            if isStuck { return try failureDescription(of: instance) }
             guard instance.claim.flags.contains(.started) else { return "is starting" }
             guard need.condition == .healthy else { return "runs" }
-            return "is starting" + (try details(of: instance)?.health?.reason).prefixedWithColon
+            return "is starting" + (try localRunnerReport(for: instance)?.health?.reason).prefixedWithColon
         }
     }
 
     /// Describes a failed instance, such as `ended with exit code 3: no config` or `is unhealthy: status 503`.
-    package func wording(ofFailed instance: PlacedInstance) throws(CommandError) -> String {
-        let kept = try details(of: instance)
+    package func failureDescription(of instance: PlacedInstance) throws(CommandError) -> String {
+        let kept = try localRunnerReport(for: instance)
         if instance.claim.flags.contains(.unhealthy) {
             return "is unhealthy" + (kept?.health?.reason).prefixedWithColon
         }
@@ -150,7 +151,7 @@ extension DomainHosts {
     }
 
     /// Returns the runner's report of an instance, or nil if the instance is on another host or the runner doesn't list it.
-    private func details(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
+    private func localRunnerReport(for instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
         guard try placedWorkloads().host == instance.host else { return nil }
         return try runner.listInstances().first { $0.slot == instance.slot }
     }

@@ -54,11 +54,11 @@ extension DomainHosts {
     /// Returns the outcome of a rollout whose new instances are running, or nil while a replaced instance may still serve callers.
     ///
     /// - Parameter running: the instances that the order requires.
-    func outcome(
+    func rolloutOutcome(
         of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer,
         _ wait: inout ReplacedInstanceWait?,
         deadline: Int?
-    ) throws(CommandError) -> Outcome? {
+    ) throws(CommandError) -> DeploymentOutcome? {
         let hosts: [String] = view.retiringInstances(of: name).hosts
         guard wait != nil || !hosts.isEmpty else { return .runs(running) }
         let now: Int = MonotonicTime.millisecondsExcludingSuspend()
@@ -66,23 +66,25 @@ extension DomainHosts {
             wait = ReplacedInstanceWait(
                 stopTimeout: try longestStopTimeout(of: name), limit: deadline, at: now)
         }
-        func location(_ hosts: [String]) -> String {
+        func onHostsSuffix(_ hosts: [String]) -> String {
             scope == .host ? "" : " on " + Table.sanitized(hosts.joined(separator: ", "))
         }
-        switch wait?.nextStep(hosts: hosts, silentHosts: try silentHosts(running: name), at: now) {
+        switch wait?.nextStep(hosts: hosts, silentHosts: try unresponsiveHosts(running: name), at: now) {
         case .done(let silentHosts)?:
             for host in silentHosts {
-                Notices.send(
-                    "warning: a replaced instance of \(name) may still run\(location([host])), which doesn't "
+                UserNotices.send(
+                    "warning: a replaced instance of \(name) may still run\(onHostsSuffix([host])), which doesn't "
                         + "answer; it stops once that host is reachable\n")
             }
             return .runs(running)
         case .report(let hosts)?:
-            Notices.send("mesh: \(name) is waiting for a replaced instance to stop\(location(hosts))\n")
+            UserNotices.send(
+                "mesh: \(name) is waiting for a replaced instance to stop\(onHostsSuffix(hosts))\n")
             return nil
         case .timedOut(let hosts)?:
             return .failed(
-                "runs, but a replaced instance has not stopped\(location(hosts))", fix: "see mesh ps --wide")
+                "runs, but a replaced instance has not stopped\(onHostsSuffix(hosts))",
+                fix: "see mesh ps --wide")
         case .wait?, nil: return nil
         }
     }
@@ -91,7 +93,7 @@ extension DomainHosts {
     /// spec, unless the order overrides it.
     private func longestStopTimeout(of name: WorkloadName) throws(CommandError) -> MonotonicTime.Duration {
         let orders: [PlacementOrder?] = [
-            try acceptedOrder(.order(name)), try acceptedOrder(.formerOrder(name)),
+            try fetchAcceptedOrder(.order(name)), try fetchAcceptedOrder(.formerOrder(name)),
         ]
         let timeouts: [MonotonicTime.Duration?] = orders.flatMap { [$0?.stopTimeout, $0?.spec?.stopTimeout] }
         return timeouts.compactMap { $0 }.max() ?? .seconds(0)

@@ -20,14 +20,17 @@ package struct StoredAlerts {
                 "cannot read \(paths.alertsDirectory): \(errorText(errno))",
                 fix: "run this as the user who owns the directory")
         }
-        func read(_ file: String) -> [UInt8]? { FileBytes.read(file, limit: Limits.alertFileBytesMaximum) }
-        settings = read(paths.alertSettingsFile).flatMap(AlertSettings.init(canonical:)) ?? AlertSettings()
-        status = read(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
+        func readAlertFile(_ file: String) -> [UInt8]? {
+            FileBytes.read(file, limit: Limits.alertFileBytesMaximum)
+        }
+        settings =
+            readAlertFile(paths.alertSettingsFile).flatMap(AlertSettings.init(canonical:)) ?? AlertSettings()
+        status = readAlertFile(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
     }
 
     /// Writes alert conditions to a file that the runner reads, unless the file is up to date. Errors are ignored, because the
     /// next periodic check writes the file again.
-    package static func write(_ troubles: [AlertCondition], to file: String, _ paths: MeshPaths) {
+    package static func writeConditions(_ troubles: [AlertCondition], to file: String, _ paths: MeshPaths) {
         let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
         try? KeyFiles.makeDirectory(paths.alertsDirectory)
@@ -40,7 +43,7 @@ package struct StoredAlerts {
     }
 
     /// Returns the problems that prevent alerts from being sent, now or after the loss of a host.
-    package func findings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
+    package func deliveryFindings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
         guard !settings.receivers.isEmpty else { return [] }
         guard isRunning else {
             return [
@@ -97,7 +100,7 @@ package struct StoredAlerts {
         guard let alerts = try? StoredAlerts(paths), !alerts.settings.receivers.isEmpty else { return [] }
         let runner = try? RunnerClient(paths)
         let found =
-            alerts.findings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
+            alerts.deliveryFindings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
             + (runner.map(alerts.unmatchedFilterFindings) ?? [])
         return found.isEmpty ? [.ok("alerts", alerts.summary)] : found
     }

@@ -8,7 +8,7 @@ import Workloads
 
 extension Instance {
     /// The statuses of an instance's programs, if it has several.
-    package static func programs(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStatus] {
+    package static func programStatuses(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStatus] {
         let bytes = directory(ofLauncher: launcher, in: paths).flatMap { directory in
             try? FileContent.read(directory + "/" + MeshPaths.programsName, atMost: 1 << 16)
         }

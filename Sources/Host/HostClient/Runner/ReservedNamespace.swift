@@ -11,7 +11,7 @@ package enum ReservedNamespace {
     private static let risk = "every host may run its workloads, and read their secrets and data"
 
     /// Returns a problem for each file that uses the reserved namespace.
-    package static func problems(of workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
+    package static func namespaceViolations(in workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
         var files: Set<String> = []
         return workloads.map(\.spec).filter {
             IdentityPattern.meshOwn.matches($0.workload) && files.insert($0.source).inserted
@@ -31,13 +31,13 @@ package enum ReservedNamespace {
     /// the port relay of another workload.
     ///
     /// - Parameter sources: the source file of each workload.
-    package static func userWorkloads(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
+    package static func userWorkloads(in sources: [WorkloadName: String]) -> Set<WorkloadName> {
         let found = sources.filter { IdentityPattern.meshOwn.matches($0.key) && $0.value.hasPrefix("/") }
         return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
     }
 
     package static func userWorkloads(among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<WorkloadName> {
-        userWorkloads(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
+        userWorkloads(in: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
     }
 
     /// Returns the `mesh check` finding about users' workloads in the reserved namespace.
@@ -45,7 +45,7 @@ package enum ReservedNamespace {
         let specs = StoredOrders.specs(in: paths).filter {
             $0.value.decodedConfiguration?.isPortRelay != true
         }
-        let names = userWorkloads(among: specs.mapValues(\.source)).sorted().map(\.description)
+        let names = userWorkloads(in: specs.mapValues(\.source)).sorted().map(\.description)
         guard !names.isEmpty else { return [] }
         return [
             .bad(
@@ -61,7 +61,7 @@ extension WorkloadName {
     /// Returns whether listings omit this workload because it is one of mesh's own.
     ///
     /// - Parameter intruders: the users' workloads in the reserved namespace, which stay visible.
-    package func isHidden(besides intruders: Set<WorkloadName>) -> Bool {
+    package func isHiddenFromListings(except intruders: Set<WorkloadName>) -> Bool {
         IdentityPattern.meshOwn.matches(self) && !intruders.contains(self)
     }
 }

@@ -34,7 +34,7 @@ package struct RunnerBootUnit {
     /// Enables the runner's start at boot, as far as this user is permitted.
     ///
     /// - Returns: instructions for the remaining manual step, or nil if there is none.
-    package func enable() -> String? {
+    package func enableAtBoot() -> String? {
         guard !hasCustomDirectories, unit.isInstalled, access("/run/systemd/system", F_OK) == 0, !isEnabled
         else {
             return advice

@@ -27,9 +27,9 @@ extension RunnerClient {
     /// - Returns: false if the deadline came first.
     @discardableResult
     package func wait<Failure: Error>(
-        deadline: Int?, recheck: Int = 10_000, until isMet: () throws(Failure) -> Bool
+        deadline: Int?, recheckMilliseconds recheck: Int = 10_000, until isMet: () throws(Failure) -> Bool
     ) throws(Failure) -> Bool {
-        var watch: RevisionWatch?
+        var watch: RunnerStateWatcher?
         while true {
             let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
             if try isMet() { return true }
@@ -37,7 +37,7 @@ extension RunnerClient {
             let now: Int = MonotonicTime.millisecondsExcludingSuspend()
             // Pause between checks, because a large domain changes constantly and its runner needs time for other work.
             usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
-            watch = watch ?? RevisionWatch(paths)
+            watch = watch ?? RunnerStateWatcher(paths)
             watch?.waitForChange(
                 milliseconds: min(now + recheck, deadline ?? .max)
                     - MonotonicTime.millisecondsExcludingSuspend())
@@ -45,11 +45,13 @@ extension RunnerClient {
     }
 
     /// Waits until `check` returns a value. There is no deadline, so `check` must enforce its own.
-    package func wait<Value, Failure: Error>(recheck: Int, for check: () throws(Failure) -> Value?)
+    package func wait<Value, Failure: Error>(
+        recheckMilliseconds recheck: Int, for check: () throws(Failure) -> Value?
+    )
         throws(Failure) -> Value
     {
         var result: Value?
-        try wait(deadline: nil, recheck: recheck) { () throws(Failure) in
+        try wait(deadline: nil, recheckMilliseconds: recheck) { () throws(Failure) in
             result = try check()
             return result != nil
         }

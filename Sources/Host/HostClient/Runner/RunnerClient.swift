@@ -12,11 +12,11 @@ package final class RunnerClient {
     /// The paths as resolved once the runner is serving, because its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
     /// The connection to the runner; nil after `disconnect`.
-    private var line: Line?
+    private var line: RunnerConnectionBox?
     /// Cached responses, keyed by request; nil while caching is off.
     private var answers: [[UInt8]: RunnerAnswer]?
 
-    private final class Line {
+    private final class RunnerConnectionBox {
         let connection: FrameConnection
 
         init?(_ paths: MeshPaths) throws(CommandError) {
@@ -30,7 +30,7 @@ package final class RunnerClient {
 
     /// Connects to the runner. Fails if no runner is running.
     package init?(_ paths: MeshPaths) throws(CommandError) {
-        guard let line = try Line(paths) else { return nil }
+        guard let line = try RunnerConnectionBox(paths) else { return nil }
         self.line = line
         self.paths = paths
     }
@@ -41,7 +41,7 @@ package final class RunnerClient {
 
     /// Prevents this process and its children from starting a runner. Otherwise an open status page could restart a runner that
     /// the user has stopped.
-    package static func forbidStart() { setenv(noStartName, "1", 1) }
+    package static func forbidStartingRunner() { setenv(noStartName, "1", 1) }
 
     private static let noStartName = "MESH_STARTS_NO_RUNNER"
 
@@ -55,14 +55,14 @@ package final class RunnerClient {
         let client = try startAndConnect(directories)
         // Restart the node if it has stopped. The first start of a runner stops the login session's node, and other hosts may be
         // waiting for that node.
-        if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNode(directories) }
+        if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNodeClient(directories) }
         return client
     }
 
     /// Replaces a runner of 0.3.0 or earlier, which doesn't support batches of orders.
     package static func replaceIfOutdated(_ directories: MeshDirectories) throws(CommandError) {
         guard try RunnerClient(directories.paths) != nil,
-            try connectIfCompatible(directories.paths, knowing: .own(.commit)) == nil
+            try connectIfCompatible(directories.paths, supporting: .own(.commit)) == nil
         else { return }
         _ = try connectOrStart(directories)
     }
@@ -70,7 +70,7 @@ package final class RunnerClient {
     /// Connects to a runner that supports `request`, or returns nil if there is none. A runner that doesn't support it is
     /// terminated; its programs keep running, and the next runner adopts them.
     private static func connectIfCompatible(
-        _ paths: MeshPaths, knowing request: RunnerRequest = .own(.orderAfter("~"))
+        _ paths: MeshPaths, supporting request: RunnerRequest = .own(.orderAfter("~"))
     )
         throws(CommandError) -> RunnerClient?
     {
@@ -97,7 +97,7 @@ package final class RunnerClient {
                 usleep(10_000)
             }
         }
-        try start(directories)
+        try spawnRunner(directories)
         guard let client = try RunnerClient(directories.paths) else {
             throw CommandError(
                 "mesh-runner started but is not responding at \(directories.paths.runnerSocket)",
@@ -119,7 +119,7 @@ package final class RunnerClient {
 
     /// Returns whether the runner supports batches of orders. A runner of 0.3.0 or earlier closes the connection on an empty batch.
     func supportsBatches() throws(CommandError) -> Bool {
-        if line == nil { line = try Line(paths) }
+        if line == nil { line = try RunnerConnectionBox(paths) }
         line?.connection.send(RunnerRequest.own(.commit).encoded())
         let answer = line?.connection.receive(within: 30)
         if case .frame? = answer { return true }
@@ -130,10 +130,10 @@ package final class RunnerClient {
     /// Caches all responses from now on. Intended for read-only commands that don't wait for a change.
     package func enableResponseCache() { answers = [:] }
 
-    package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
+    package func sendRequest(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
         let bytes = request.encoded()
         if let answer = answers?[bytes] { return answer }
-        if line == nil { line = try Line(paths) }
+        if line == nil { line = try RunnerConnectionBox(paths) }
         line?.connection.send(bytes)
         guard case .frame(let body)? = line?.connection.receive(within: 30),
             let answer = try? RunnerAnswer(canonical: body)
@@ -151,17 +151,17 @@ package final class RunnerClient {
 
     /// Returns whether this host takes part in a multi-host domain.
     package func isInDomain() throws(CommandError) -> Bool {
-        guard case .order(let order) = try ask(.own(.order(.domainStore))) else { return false }
+        guard case .order(let order) = try sendRequest(.own(.order(.domainStore))) else { return false }
         return order != nil
     }
 
     package func listInstances() throws(CommandError) -> [ManagedWorkload] {
-        guard case .list(let kept) = try ask(.list) else { return [] }
+        guard case .list(let kept) = try sendRequest(.list) else { return [] }
         return kept
     }
 
     /// Runs `mesh-runner --detach`, which returns once the background runner accepts requests.
-    private static func start(_ directories: MeshDirectories) throws(CommandError) {
+    private static func spawnRunner(_ directories: MeshDirectories) throws(CommandError) {
         // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
@@ -171,7 +171,7 @@ package final class RunnerClient {
                 fix: "install all of mesh's programs together")
         }
         var start = ChildProcess([program, "--detach"])
-        start.variables = SecretSources.environmentWithoutSecrets
+        start.variables = SecretCommandRunner.environmentWithoutSecrets
         let status = start.run() ?? -1
         guard status >= 0 else {
             throw CommandError(

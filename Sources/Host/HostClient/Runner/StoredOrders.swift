@@ -18,11 +18,11 @@ package enum StoredOrders {
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         OrderScope.allCases.lazy.compactMap { order(PlacementOrder.storeKey(of: name), $0, in: paths)?.spec }
             .first
-            ?? WorkloadSpec.stored(name, in: paths)
+            ?? WorkloadSpec.storedSpec(of: name, in: paths)
     }
 
     /// Whether this host's operator key signed the domain's order for the workload.
-    package static func isSignedHere(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
+    package static func isOrderSignedByThisHost(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
         let file = paths.orderFile(PlacementOrder.storeKey(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
             let key = try? OperatorKey.loadOrCreate(paths)
@@ -31,7 +31,7 @@ package enum StoredOrders {
     }
 
     /// Returns the images of the specs that `currentAndPreviousSpecs` returns.
-    package static func images(in paths: MeshPaths) -> [ImageDigests] {
+    package static func referencedImages(in paths: MeshPaths) -> [ImageDigests] {
         currentAndPreviousSpecs(in: paths).map(\.images)
     }
 
@@ -42,7 +42,7 @@ package enum StoredOrders {
             let specs = OrderScope.allCases.flatMap { scope in
                 [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.spec }
             }
-            return (specs + [WorkloadSpec.stored(name, in: paths)]).compactMap { $0 }
+            return (specs + [WorkloadSpec.storedSpec(of: name, in: paths)]).compactMap { $0 }
         }
     }
 
@@ -52,7 +52,7 @@ package enum StoredOrders {
         for namespace in FileBytes.entryNames(inDirectory: paths.managedDirectory) {
             for name in FileBytes.entryNames(inDirectory: "\(paths.managedDirectory)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                specs[workload] = WorkloadSpec.stored(workload, in: paths)
+                specs[workload] = WorkloadSpec.storedSpec(of: workload, in: paths)
             }
         }
         for scope in [OrderScope.domain, .host] {
@@ -67,11 +67,11 @@ package enum StoredOrders {
 
 extension WorkloadSpec {
     /// Returns the stored spec of the workload's first instance on this host, or nil if there is none.
-    package static func stored(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        stored(in: paths.managedWorkloadDirectory(workload))
+    package static func storedSpec(of workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
+        storedSpec(in: paths.managedWorkloadDirectory(workload))
     }
 
-    package static func stored(in directory: String) -> WorkloadSpec? {
+    package static func storedSpec(in directory: String) -> WorkloadSpec? {
         guard let bytes = try? FileContent.read(directory + "/wish", atMost: Limits.runnerFrameBytesMaximum),
             let spec = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0)
         else { return nil }

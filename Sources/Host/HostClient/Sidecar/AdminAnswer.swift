@@ -42,7 +42,7 @@ package struct AdminAnswer: Hashable, Sendable {
     /// - Parameters:
     ///   - bytes: the bytes received so far.
     ///   - isEnd: whether the other side has closed the connection.
-    static func read(_ bytes: [UInt8], isEnd: Bool) -> ParseResult {
+    static func parse(_ bytes: [UInt8], isEndOfStream isEnd: Bool) -> ParseResult {
         guard let (lines, rest) = HTTPMessageHead.splitAtEmptyLine(bytes) else {
             return isEnd || bytes.count > 65_536 ? .malformed : .incomplete
         }
@@ -53,10 +53,10 @@ package struct AdminAnswer: Hashable, Sendable {
         let length = head.fields["content-length"].map { Int($0) ?? -1 }
         guard (0...bytesMaximum).contains(length ?? 0) else { return .malformed }
         let isChunked = head.fields["transfer-encoding"]?.lowercased() == "chunked"
-        return body(rest, status: status, length: length, isChunked: isChunked, isEnd: isEnd)
+        return parseBody(rest, status: status, length: length, isChunked: isChunked, isEnd: isEnd)
     }
 
-    private static func body(
+    private static func parseBody(
         _ rest: ArraySlice<UInt8>, status: Int, length: Int?, isChunked: Bool, isEnd: Bool
     ) -> ParseResult {
         if isChunked {

@@ -43,14 +43,16 @@ package enum AdminClient {
             return .success(calls.count - 1)
         }
         calls = HTTPClient.performConcurrently(calls, milliseconds: timeout) {
-            $0.count > AdminAnswer.bytesMaximum || AdminAnswer.read($0, isEnd: false) != .incomplete
+            $0.count > AdminAnswer.bytesMaximum || AdminAnswer.parse($0, isEndOfStream: false) != .incomplete
         }
         for call in calls { close(call.socket) }
-        return indices.map { index in index.flatMap { answer(of: calls[$0]) } }
+        return indices.map { index in index.flatMap { parseResponse(of: calls[$0]) } }
     }
 
-    private static func answer(of call: HTTPClient.PendingHTTPRequest) -> Result<AdminAnswer, AdminFailure> {
-        switch AdminAnswer.read(call.received, isEnd: call.hasEnded) {
+    private static func parseResponse(of call: HTTPClient.PendingHTTPRequest) -> Result<
+        AdminAnswer, AdminFailure
+    > {
+        switch AdminAnswer.parse(call.received, isEndOfStream: call.hasEnded) {
         case .complete(let answer): .success(answer)
         case .malformed: .failure(call.received.isEmpty ? .gone : .malformed)
         case .incomplete: .failure(call.received.count > AdminAnswer.bytesMaximum ? .malformed : .silent)

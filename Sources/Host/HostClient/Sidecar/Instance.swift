@@ -79,7 +79,7 @@ extension Instance {
             }
             instances.append(Instance(directory: directory, status: status, paths: paths))
         }
-        if instances.isEmpty, MeshEnvironment.isInsideWorkload {
+        if instances.isEmpty, InsideWorkloadCheck.isInsideWorkload {
             throw CommandError(
                 "the mesh is not visible from inside a workload",
                 fix: "run mesh on the host")
@@ -92,12 +92,12 @@ extension Instance {
         let own = FileBytes.entryNames(inDirectory: paths.instancesDirectory).map {
             paths.instancesDirectory + "/" + $0
         }
-        return geteuid() == 0 ? own + otherUsersDirectories(paths) : own
+        return geteuid() == 0 ? own + otherUsersInstanceDirectories(paths) : own
     }
 
     /// Returns the directories of instances that were started with `user: NAME`. Symlinks are rejected, because other users
     /// control these directories.
-    private static func otherUsersDirectories(_ paths: MeshPaths) -> [String] {
+    private static func otherUsersInstanceDirectories(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return FileBytes.entryNames(inDirectory: top).flatMap { user -> [String] in
             guard let owner = uid_t(user) else { return [] }
@@ -119,7 +119,9 @@ extension Instance {
 
     /// Returns the instances that `name` matches: all of a workload (`name`, `namespace/name`), or a single one (`name.2`, or a
     /// prefix of its ID).
-    package static func named(_ name: String, in paths: MeshPaths) throws(CommandError) -> [Instance] {
+    package static func instances(matching name: String, in paths: MeshPaths) throws(CommandError)
+        -> [Instance]
+    {
         let all = try all(in: paths)
         let found = all.filter { $0.matchesName(name) }
         guard !found.isEmpty else {
@@ -129,10 +131,12 @@ extension Instance {
                     "the instance \"\(name)\" is not running on this host",
                     fix: "use one of: \(others.map(\.uniqueName).sorted().joined(separator: ", "))")
             }
-            if let redirection = GuestInstance.named(name, in: paths).runsInGuestError() { throw redirection }
+            if let redirection = GuestInstance.instances(matching: name, in: paths).runsInGuestError() {
+                throw redirection
+            }
             let running = Set(all.map(\.workload)).sorted()
-            let near = Spelling.nearest(
-                to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
+            let near = Spelling.closestMatch(
+                to: name, in: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
             throw CommandError(
                 "no instance of \"\(name)\" is running in \(paths.runtime)",
                 fix: near.map { "did you mean \($0)?" }
@@ -170,7 +174,7 @@ extension Instance {
     }
 
     /// Returns the IPv4 equivalent of `address` in this instance's virtual address range, or nil for an address outside the mesh.
-    package func meshAddress(_ address: IPAddress) -> UInt32? {
+    package func meshIPv4Address(for address: IPAddress) -> UInt32? {
         guard let table = addressTable, let number = table.ipv4Address(for: address) else { return nil }
         return VirtualAddressRange(containing: number) == table.range ? number : nil
     }

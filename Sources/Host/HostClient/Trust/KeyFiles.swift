@@ -15,7 +15,7 @@ package enum KeyFiles {
         for index in path.indices.dropFirst() where path[index] == "/" {
             mkdir(String(path[..<index]), 0o700)
         }
-        let owner = KeyFiles.owner(of: path)
+        let owner = KeyFiles.ownerForNewFile(at: path)
         let isNew = mkdir(path, 0o700) == 0
         if isNew || errno == EEXIST {
             if isNew, owner != geteuid() { chown(path, owner, gid_t.max) }
@@ -35,20 +35,20 @@ package enum KeyFiles {
     /// Creates a new file with mode 0600. An existing file is never replaced.
     package static func create(_ path: String, _ bytes: [UInt8]) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) { setOwner($0, at: path) } } catch {
-            throw failure(error)
+            throw commandError(for: error)
         }
     }
 
     /// Atomically creates or replaces a file, and syncs it to disk.
     package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(CommandError) {
         do { try FileBytes.replace(path, with: bytes, draft: draft) { setOwner($0, at: path) } } catch {
-            throw failure(error)
+            throw commandError(for: error)
         }
     }
 
     /// Sets a new file's owner on a best-effort basis. Always returns true.
     private static func setOwner(_ file: Int32, at path: String) -> Bool {
-        let owner: uid_t = KeyFiles.owner(of: path)
+        let owner: uid_t = KeyFiles.ownerForNewFile(at: path)
         guard owner != geteuid() else { return true }
         fchown(file, owner, gid_t.max)
         // Preserve the previous file's read permissions, so that the system-wide trust bundle stays readable by all users.
@@ -56,7 +56,7 @@ package enum KeyFiles {
         return true
     }
 
-    private static func failure(_ error: FileError) -> CommandError {
+    private static func commandError(for error: FileError) -> CommandError {
         let reason: String = errorText(error.code)
         switch error.call {
         case "open":
@@ -74,7 +74,7 @@ package enum KeyFiles {
 
     /// Returns the owner for a new file. That is the current user, unless root writes into the system-wide node's domain
     /// directory, whose owner is then used.
-    private static func owner(of path: String) -> uid_t {
+    private static func ownerForNewFile(at path: String) -> uid_t {
         guard geteuid() == 0, path.hasPrefix(MeshPaths.systemDomain + "/") else { return geteuid() }
         return FileStatus(MeshPaths.systemDomain)?.owner ?? 0
     }
@@ -107,11 +107,11 @@ package enum KeyFiles {
     }
 
     /// Returns the current time in whole seconds.
-    package static func now() -> WallTime { WallTime(seconds: WallTime.current().seconds) }
+    package static func nowInWholeSeconds() -> WallTime { WallTime(seconds: WallTime.current().seconds) }
 }
 
 /// The offline directory that holds a domain's root key.
-package struct RootDirectory {
+package struct RootKeyDirectory {
     package let path: String
 
     package init(path: String) {
@@ -127,7 +127,7 @@ package struct RootDirectory {
     package var bundleFile: String { path + "/bundle" }
     package var discoveryKeyFile: String { path + "/discovery.key" }
 
-    package func bundle() throws(CommandError) -> TrustBundle {
+    package func readTrustBundle() throws(CommandError) -> TrustBundle {
         let bytes = try FileContent.read(bundleFile, atMost: Limits.trustBundleBytesMaximum + 1)
         do { return try TrustBundle(canonical: bytes) } catch {
             throw CommandError(

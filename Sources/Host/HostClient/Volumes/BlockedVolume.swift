@@ -92,7 +92,7 @@ package struct BlockedVolume {
         if let copy {
             let silence: String = copy.standing == .here ? "" : "once that host is reachable, "
             choices = [
-                "\(copy.host) has a copy, which \(copies.wording(of: copy)); "
+                "\(copy.host) has a copy, which \(copies.ageDescription(of: copy)); "
                     + "\(silence)to continue from that copy: mesh volume restore \(volume)",
                 "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]

@@ -16,19 +16,19 @@ extension VolumeGroup {
 
     /// Returns the volume groups of this host's local orders, which have no home host, and those of the domain.
     package static func localAndDomainGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
-        try local(paths) + (DomainHosts.connectIfSynced(paths)?.groups() ?? [])
+        try localGroups(paths) + (DomainHosts.connectIfSynced(paths)?.volumeGroups() ?? [])
     }
 
     /// Returns the volume groups of this host's local orders.
-    package static func local(_ paths: MeshPaths) throws -> [VolumeGroup] {
-        try RunnerClient(paths).map { try DomainHosts(own: $0).groups() } ?? []
+    package static func localGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
+        try RunnerClient(paths).map { try DomainHosts(own: $0).volumeGroups() } ?? []
     }
 
     /// Makes `host` the home host of all members, with an epoch above any that a host has seen.
     ///
     /// Changes that other commands have made to a member since this group was read are preserved, unless they concern its home
     /// host or its volumes. A paused member resumes if it was running when the group was read.
-    package func rehome(on host: String, _ hosts: DomainHosts) throws {
+    package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
         let view: VolumeView = try hosts.volumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
         try hosts.changeOrders(members.map(\.spec.workload)) { last in
@@ -58,7 +58,7 @@ extension DomainHosts {
 
     package func volumeView() throws(CommandError) -> VolumeView {
         let list: PlacedWorkloadList = try placedWorkloads()
-        let known: [String: KnownHost] = KnownHosts.saved(runner.paths)
+        let known: [String: KnownHost] = KnownHosts.savedHostsOrEmpty(runner.paths)
         let hosts: [Host] = try allHosts().map {
             Host(
                 hostStatus: $0.hostStatus, isAlive: $0.isAlive, silence: $0.silence,
@@ -76,7 +76,9 @@ extension DomainHosts {
     /// Returns the volume groups of this scope.
     ///
     /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
-    package func groups(where isWanted: (PlacedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty })
+    package func volumeGroups(
+        where isWanted: (PlacedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty }
+    )
         throws(CommandError)
         -> [VolumeGroup]
     {
@@ -105,8 +107,8 @@ extension DomainHosts {
     /// Returns the group that uses a volume.
     ///
     /// - Parameter text: `shop/data`, or `data` if only one namespace has such a volume.
-    package func group(withVolume text: String) throws(CommandError) -> VolumeGroup {
-        let all = try groups()
+    package func volumeGroup(withVolume text: String) throws(CommandError) -> VolumeGroup {
+        let all = try volumeGroups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
         guard found.count == 1 else {
             if let split = try homeConflict(of: text) { throw split.error }
@@ -120,8 +122,8 @@ extension DomainHosts {
         return found[0]
     }
 
-    package func group(of name: WorkloadName) throws(CommandError) -> VolumeGroup? {
-        try groups().first { $0.workloads.contains(name.description) }
+    package func volumeGroup(of name: WorkloadName) throws(CommandError) -> VolumeGroup? {
+        try volumeGroups().first { $0.workloads.contains(name.description) }
     }
 
     /// Whether this host's operator key covers all services of the group.

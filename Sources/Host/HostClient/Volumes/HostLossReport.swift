@@ -41,17 +41,17 @@ package struct HostLossReport {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.connectIfSynced(paths) {
             let view: VolumeView = try domain.volumeView()
-            let groups: [VolumeGroup] = try domain.groups { _ in true }
+            let groups: [VolumeGroup] = try domain.volumeGroups { _ in true }
             for host in view.hosts where host.isAlive {
-                add(LossForecast(losing: host.hostStatus, groups, view), view)
+                addRows(LossForecast(losing: host.hostStatus, groups, view), view)
             }
             for (name, indices) in Dictionary(grouping: rows.indices, by: { rows[$0].line.workload }) {
                 let mounts: [String] = StoredOrders.spec(of: name, in: paths).map(uncopied) ?? []
-                for index in indices where !mounts.isEmpty { rows[index].note(uncopied: mounts) }
+                for index in indices where !mounts.isEmpty { rows[index].warnOfUncopiedMounts(mounts) }
             }
         }
         let own = DomainHosts(own: runner)
-        let groups: [VolumeGroup] = try own.groups().filter { !$0.dataVolumes.isEmpty }
+        let groups: [VolumeGroup] = try own.volumeGroups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
         // Build a status with the volume records, because the status of the local scope has none.
         let list: PlacedWorkloadList = try own.placedWorkloads()
@@ -60,19 +60,21 @@ package struct HostLossReport {
         let view = VolumeView(
             list, hosts: [ViewedHost(hostStatus: status, isAlive: true)], seen: [:],
             now: WallTime.currentSeconds())
-        add(LossForecast(losing: status, groups, view), view)
+        addRows(LossForecast(losing: status, groups, view), view)
     }
 
-    private mutating func add(_ forecast: LossForecast, _ view: VolumeView) {
+    private mutating func addRows(_ forecast: LossForecast, _ view: VolumeView) {
         for line in forecast.lines {
             var row = Row(lost: forecast.host, line: line)
-            row.describe(view)
+            row.describeOutcome(view)
             rows.append(row)
         }
     }
 
     /// Adds a warning that a directory in a container's file system looks like data and would stay on the lost host.
-    package mutating func note(ownFiles directory: String, of name: String, on host: String, fix: String) {
+    package mutating func warnOfContainerFiles(
+        in directory: String, of name: String, on host: String, fix: String
+    ) {
         for index in rows.indices
         where rows[index].lost == host && rows[index].line.workload.description == name {
             rows[index].text += "; it loses its own files in \(directory)"
@@ -82,7 +84,7 @@ package struct HostLossReport {
     }
 
     /// Returns the worst outcome for these workloads as one line, or nil if the report has no row for them.
-    package func summary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
+    package func worstOutcomeSummary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
         let own: [Row] = rows.filter { names.contains($0.line.workload) }
         let ranked: [Row?] = [
             own.first { $0.state == .bad }, own.first { $0.line.outcome == .losesData },
@@ -99,16 +101,16 @@ package struct HostLossReport {
 }
 
 extension HostLossReport.Row {
-    fileprivate mutating func note(uncopied mounts: [String]) {
+    fileprivate mutating func warnOfUncopiedMounts(_ mounts: [String]) {
         guard successor != nil, state == .ok else { return }
         state = .note
         text += ", without the content of \(mounts.joined(separator: " and "))"
         fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
-    fileprivate mutating func describe(_ view: VolumeView) {
+    fileprivate mutating func describeOutcome(_ view: VolumeView) {
         let command = "mesh hosts drain \(lost) --off"
-        func missing(_ age: Int?) -> String {
+        func lostWritesText(_ age: Int?) -> String {
             age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
                 ?? "no data is missing"
         }
@@ -125,10 +127,10 @@ extension HostLossReport.Row {
             fix = "see mesh why \(line.workload)"
         case .takesOver(let host, let seconds):
             (kind, state, successor, age) = ("takes-over", .ok, host, seconds)
-            text = "\(host) takes over in about 10s, and \(missing(seconds))"
+            text = "\(host) takes over in about 10s, and \(lostWritesText(seconds))"
         case .waitsForCommand(let host, let seconds):
             (kind, state, successor, age) = ("waits", .ok, host, seconds)
-            text = "waits for \(command), then runs on \(host), and \(missing(seconds))"
+            text = "waits for \(command), then runs on \(host), and \(lostWritesText(seconds))"
         case .waitsForConsent(let host, let seconds, let lacking):
             (kind, successor, age) = ("older-data", host, seconds)
             text = "\(host) has only older data, from \(HumanReadable.duration(seconds: seconds)) ago"
@@ -143,7 +145,7 @@ extension HostLossReport.Row {
         case .waitsForBackup(let seconds, let place):
             (kind, age) = ("backup", seconds)
             text =
-                "waits for mesh volume restore --backup, and \(missing(seconds))"
+                "waits for mesh volume restore --backup, and \(lostWritesText(seconds))"
                 + (place.hasPrefix("/") ? ", if \(place) outlives \(lost)" : "")
             fix = "add copies: 2 for a copy from the last minute"
         case .waitsForHost(let mount):
@@ -171,7 +173,7 @@ extension HostLossReport.Row {
         }
         if age != nil { describeRestorePoint(view) }
         if line.needsRegistry { describeMissingImage() }
-        if line.unmet != nil { describeShortfall(view) }
+        if line.unmet != nil { describeUnmetProtection(view) }
     }
 
     private mutating func describeMissingImage() {
@@ -201,7 +203,7 @@ extension HostLossReport.Row {
         }
     }
 
-    private mutating func describeShortfall(_ view: VolumeView) {
+    private mutating func describeUnmetProtection(_ view: VolumeView) {
         state = .bad
         switch line.outcome {
         case .waitsForCommand:

@@ -15,7 +15,7 @@ package struct LineageRecords {
     package var all: [String: VolumeLineageRecord] {
         var records: [String: VolumeLineageRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
-            for name in FileBytes.entryNames(inDirectory: file(namespace)) where !name.hasPrefix(".") {
+            for name in FileBytes.entryNames(inDirectory: recordPath(namespace)) where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
             }
         }
@@ -26,7 +26,7 @@ package struct LineageRecords {
     ///
     /// - Parameter volume: the name as `NAMESPACE/NAME`.
     package func record(of volume: String) -> VolumeLineageRecord? {
-        FileBytes.read(file(volume)).flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
+        FileBytes.read(recordPath(volume)).flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
     }
 
     /// Returns the lineages of those `volumes` that aren't blocked.
@@ -40,7 +40,7 @@ package struct LineageRecords {
 
     /// Runs `body` with a lock that covers the records and marker files of all volumes in the namespace of `volume`.
     package func withLock<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
-        let directory: String = FilePath.directory(of: file(volume))
+        let directory: String = FilePath.directory(of: recordPath(volume))
         try? PrivateDirectory.make(directory, in: paths)
         let lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
@@ -50,7 +50,7 @@ package struct LineageRecords {
 
     /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
     package func write(_ record: VolumeLineageRecord, of volume: String) throws(CommandError) {
-        let path: String = file(volume)
+        let path: String = recordPath(volume)
         let bytes: [UInt8] = record.item.encoded()
         let directory: String = FilePath.directory(of: path)
         try PrivateDirectory.make(directory, in: paths)
@@ -63,14 +63,16 @@ package struct LineageRecords {
     }
 
     func removeRecord(_ volume: String) {
-        unlink(parentLink(of: volume))
-        if unlink(file(volume)) == 0 { _ = DurableFileOperations.syncDirectoryEntry(file(volume)) }
+        unlink(bindParentSymlinkPath(of: volume))
+        if unlink(recordPath(volume)) == 0 {
+            _ = DurableFileOperations.syncDirectoryEntry(recordPath(volume))
+        }
     }
 
     /// Returns the path of a symlink to the real directory that contained a bind mount at its last start.
-    package func parentLink(of volume: String) -> String {
-        "\(FilePath.directory(of: file(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
+    package func bindParentSymlinkPath(of volume: String) -> String {
+        "\(FilePath.directory(of: recordPath(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
     }
 
-    private func file(_ volume: String) -> String { "\(paths.lineageDirectory)/\(volume)" }
+    private func recordPath(_ volume: String) -> String { "\(paths.lineageDirectory)/\(volume)" }
 }

@@ -31,10 +31,10 @@ package struct TakeoverReport {
         let all = try hosts?.allHosts() ?? []
         guard let hosts, !group.home.isEmpty, case let list = try hosts.placedWorkloads(),
             let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
-            lease.voters.hosts.count >= 3 || TakeoverReport.voterShortage(among: all) == nil
+            lease.voters.hosts.count >= 3 || TakeoverReport.voterShortage(in: all) == nil
         else {
             (text, fix) =
-                TakeoverReport.voterShortage(among: all)
+                TakeoverReport.voterShortage(in: all)
                 ?? (
                     "no takeover: the service is managed only by this host",
                     "apply it on a host with an operator key"
@@ -72,7 +72,7 @@ package struct TakeoverReport {
     }
 
     /// Returns the problem and its remedy if too few hosts can vote on a lease, otherwise nil.
-    private static func voterShortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
+    private static func voterShortage(in hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
         let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
         guard hosts.count - earlier.count < 3 else { return nil }
         if hosts.count >= 3 {
@@ -91,10 +91,10 @@ package struct TakeoverReport {
     }
 
     /// Returns the notes about `takeover` that `mesh plan` and `mesh apply` print.
-    package static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
+    package static func planNotes(for specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let wanted = specs.filter { $0.placement.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
-        let shortage = voterShortage(among: (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [])
+        let shortage = voterShortage(in: (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [])
         return wanted.map { spec in
             guard let shortage else {
                 return
@@ -110,7 +110,7 @@ extension VolumeRecord.TakeoverRecord {
     /// Describes the takeover for users.
     ///
     /// - Parameter host: the host that has the volume now.
-    package func wording(on host: String) -> String {
+    package func takeoverDescription(on host: String) -> String {
         let ago = max(0, WallTime.currentSeconds() - Int(time / 1_000))
         let age = Int((copyAge + 999) / 1_000)
         return

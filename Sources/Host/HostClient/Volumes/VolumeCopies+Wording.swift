@@ -11,7 +11,7 @@ extension VolumeCopies {
     static let anyAge = "any"
 
     /// Describes a copy's age, such as `was last in use 12m05s ago` or `is 42s old`.
-    package func wording(of copy: Copy) -> String {
+    package func ageDescription(of copy: Copy) -> String {
         if copy.held != nil { return "is \(HumanReadable.duration(seconds: age(of: copy))) old" }
         return age(of: copy).map { "was last in use \(HumanReadable.duration(seconds: $0)) ago" }
             ?? "was last in use at an unknown time"
@@ -26,10 +26,10 @@ extension VolumeCopies {
     }
 
     /// Parses the maximum age of a copy that the user accepts.
-    package static func consent(toAge text: String) throws(CommandError) -> ManualFailoverPlan.Consent {
+    package static func parseAcceptedAge(_ text: String) throws(CommandError) -> ManualFailoverPlan.Consent {
         if text == anyAge { return .older(seconds: nil) }
-        let duration = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
-            try PolicyGrammar.duration(text)
+        let duration = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            try PolicyGrammar.parseDuration(text)
         }
         return .older(seconds: Int(duration.milliseconds / 1_000))
     }

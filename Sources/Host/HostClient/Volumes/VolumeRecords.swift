@@ -32,15 +32,15 @@ package struct VolumeRecords {
     }
 
     /// Returns the records of the copies that contain any of these volumes, newest first.
-    package func copies(of volumes: [String]) -> [VolumeRecord] {
+    package func copyRecords(containing volumes: [String]) -> [VolumeRecord] {
         all.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
             .sorted { ($0.epoch, $0.time) > ($1.epoch, $1.time) }
     }
 
     package func write(_ record: VolumeRecord) throws {
         try PrivateDirectory.make(paths.volumeRecordsDirectory, in: paths)
-        let draft = "\(file(record)).\(getpid())"
-        try KeyFiles.replace(file(record), record.item.encoded(), draft: draft)
+        let draft = "\(recordPath(record)).\(getpid())"
+        try KeyFiles.replace(recordPath(record), record.item.encoded(), draft: draft)
     }
 
     /// Changes a volume's record under a lock, because several jobs may do so concurrently.
@@ -56,7 +56,7 @@ package struct VolumeRecords {
     }
 
     package func remove(_ record: VolumeRecord) {
-        if unlink(file(record)) == 0 { DurableFileOperations.syncDirectoryEntry(file(record)) }
+        if unlink(recordPath(record)) == 0 { DurableFileOperations.syncDirectoryEntry(recordPath(record)) }
     }
 
     /// Deletes a volume's record, lineage record and frozen marker file. The records of copies are unaffected.
@@ -66,7 +66,7 @@ package struct VolumeRecords {
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }
 
-    private func file(_ record: VolumeRecord) -> String {
+    private func recordPath(_ record: VolumeRecord) -> String {
         "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecord.key(of: record.volumes))"
     }
 }

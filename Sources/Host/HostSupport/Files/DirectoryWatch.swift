@@ -22,7 +22,7 @@ package final class DirectoryWatch {
     package static let namesMaximum = 100_000
     private static let bufferBytes = 64 << 10
 
-    /// The inotify descriptor, which becomes readable when `drain` should be called.
+    /// The inotify descriptor, which becomes readable when `readPendingEvents` should be called.
     package let descriptor: Int32
     private let watchesMaximum: Int
     private var nodes: [Int32: UInt64] = [:]
@@ -57,7 +57,7 @@ package final class DirectoryWatch {
     /// Starts watching a directory.
     ///
     /// - Returns: the watch descriptor, which stays the same for as long as that directory is watched.
-    package func add(_ directory: Int32, as node: UInt64) throws -> Int32 {
+    package func addWatch(for directory: Int32, node: UInt64) throws -> Int32 {
         let number = inotify_add_watch(descriptor, "/proc/self/fd/\(directory)", DirectoryWatch.events)
         if number >= 0 { nodes[number] = node }
         guard number >= 0, nodes.count <= watchesMaximum else {
@@ -70,14 +70,14 @@ package final class DirectoryWatch {
     }
 
     /// Removes a watch, unless it has since been added for another node.
-    package func remove(_ number: Int32, of node: UInt64) {
+    package func removeWatch(_ number: Int32, node: UInt64) {
         guard nodes[number] == node else { return }
         nodes[number] = nil
         inotify_rm_watch(descriptor, number)
     }
 
     /// Reads all pending events from the kernel's queue, which has a small capacity.
-    package func drain() {
+    package func readPendingEvents() {
         // Bound the loop, because a program may produce events faster than they are read.
         for _ in 0..<256 {
             let size = read(descriptor, buffer, DirectoryWatch.bufferBytes)
@@ -106,7 +106,7 @@ package final class DirectoryWatch {
 
     /// Returns the changes since the last call, or nil if some events were lost.
     package func takeChanges() -> [UInt64: Set<[UInt8]>]? {
-        drain()
+        readPendingEvents()
         defer { (changes, count, isLost) = ([:], 0, false) }
         return isLost ? nil : changes
     }
@@ -115,7 +115,8 @@ package final class DirectoryWatch {
 
     /// Returns the mounts above and beneath these paths. inotify doesn't report new mounts, so they can be detected only by
     /// comparing such lists. Throws if a file system doesn't report all changes.
-    package static func mounts(of paths: [String], in table: [MountTable.Entry]) throws -> [MountTable.Entry]
+    package static func watchableMounts(of paths: [String], in table: [MountTable.Entry]) throws
+        -> [MountTable.Entry]
     {
         let mounts = table.map { (entry: $0, prefix: $0.point == "/" ? "/" : $0.point + "/") }
         var found: [MountTable.Entry] = []

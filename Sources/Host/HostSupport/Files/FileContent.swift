@@ -14,7 +14,7 @@ package enum FileContent {
         return try read(descriptor, named: path, atMost: limit)
     }
 
-    package static func standardInput(atMost limit: Int) throws(CommandError) -> [UInt8] {
+    package static func readStandardInput(atMost limit: Int) throws(CommandError) -> [UInt8] {
         try read(STDIN_FILENO, named: "standard input", atMost: limit)
     }
 
@@ -49,7 +49,7 @@ package enum StandardOutput {
 package enum StandardError {
     /// Writes `text` with secrets masked. A failed write is ignored, because there is nowhere to report it.
     package static func write(_ text: String) {
-        _ = FileBytes.write(Array(SecretSources.masked(text).utf8), to: STDERR_FILENO)
+        _ = FileBytes.write(Array(SecretCommandRunner.masked(text).utf8), to: STDERR_FILENO)
     }
 }
 

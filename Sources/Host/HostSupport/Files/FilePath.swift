@@ -15,10 +15,10 @@ extension [UInt8] {
 
 extension FilePath {
     /// Returns `path` with the symlinks in its longest existing prefix resolved.
-    package static func resolved(_ path: String) -> String {
+    package static func resolvingSymlinks(_ path: String) -> String {
         guard let real = realpath(path, nil) else {
             guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }
-            let parent: String = resolved(String(path[..<slash]))
+            let parent: String = resolvingSymlinks(String(path[..<slash]))
             return (parent == "/" ? "" : parent) + path[slash...]
         }
         defer { free(real) }

@@ -9,25 +9,25 @@ package enum PrivateDirectory {
     /// Creates a subdirectory of the state directory and its parents with mode 0700. The state directory itself may remain
     /// traversable by others.
     package static func make(_ directory: String, in paths: MeshPaths) throws(CommandError) {
-        try makeMissing(paths.state)
-        try check(paths.state)
+        try createIfMissing(paths.state)
+        try verifyOwnerAndMode(paths.state)
         var path = paths.state
         for part in directory.dropFirst(paths.state.count).split(separator: "/") {
             path += "/\(part)"
-            try makeMissing(path)
-            try check(path)
+            try createIfMissing(path)
+            try verifyOwnerAndMode(path)
             guard chmod(path, 0o700) < 0 else { continue }
             throw WriteFailure.unwritable(path)
         }
     }
 
-    private static func makeMissing(_ path: String) throws(CommandError) {
+    private static func createIfMissing(_ path: String) throws(CommandError) {
         do { try Directory.createWithParents(path, parentMode: 0o755) } catch {
             throw WriteFailure.unwritable(error.path, code: error.code)
         }
     }
 
-    private static func check(_ path: String) throws(CommandError) {
+    private static func verifyOwnerAndMode(_ path: String) throws(CommandError) {
         let owner = geteuid()
         guard let status = FileStatus(path), status.isDirectory else {
             throw CommandError(

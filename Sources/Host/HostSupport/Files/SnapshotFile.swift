@@ -19,7 +19,7 @@ package final class SnapshotFile {
     deinit { if descriptor >= 0 { close(descriptor) } }
 
     /// Opens a regular file or a subdirectory of this directory for reading. Symlinks aren't followed, and devices aren't opened.
-    package func child(_ name: [UInt8]) -> SnapshotFile? {
+    package func openChild(_ name: [UInt8]) -> SnapshotFile? {
         var status = stat()
         guard fstatat(descriptor, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
             [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT)
@@ -29,10 +29,10 @@ package final class SnapshotFile {
         return file < 0 ? nil : SnapshotFile(descriptor: file, path: path)
     }
 
-    package func child(_ name: String) -> SnapshotFile? { child(Array(name.utf8)) }
+    package func openChild(_ name: String) -> SnapshotFile? { openChild(Array(name.utf8)) }
 
     /// Reads up to `count` bytes from the current file offset, which is the start for a newly opened file. Returns no bytes on failure.
-    package func head(_ count: Int) -> [UInt8] {
+    package func readPrefix(_ count: Int) -> [UInt8] {
         (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
     }
 
@@ -41,7 +41,7 @@ package final class SnapshotFile {
     }
 
     /// Allocates disk space for a later write, and changes neither content nor size.
-    package func reserve(_ count: Int, at offset: Int) throws {
+    package func preallocate(_ count: Int, at offset: Int) throws {
         guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskSpace.writeError(path) }
     }
 

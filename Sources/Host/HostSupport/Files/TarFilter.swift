@@ -101,9 +101,9 @@ package struct TarFilter {
         }
         header.apply(overrides)
         overrides = TarHeader.ExtensionOverrides()
-        let path: Path = try self.path(header.name)
+        let path: Path = try self.validatedPath(header.name)
         let refusal = Refusal(
-            reason: "\(TarFilter.text(header.name)) is under a symbolic link, or occurs twice")
+            reason: "\(TarFilter.displayName(header.name)) is under a symbolic link, or occurs twice")
         guard path.isEmpty || directories[Array(path.dropLast())] != nil, !links.contains(path),
             header.kind == .directory || directories[path] == nil
         else { throw refusal }
@@ -113,26 +113,29 @@ package struct TarFilter {
             let isParentThere: Bool = path.isEmpty || directories[Array(path.dropLast())] == true
             let exists: Bool = isParentThere && options.hasDirectory(outputPath(path))
             guard exists || !isParentThere || !options.hasFile(outputPath(path)) else {
-                throw Refusal(reason: "a directory would replace the file \(TarFilter.text(name(of: path)))")
+                throw Refusal(
+                    reason:
+                        "a directory would replace the file \(TarFilter.displayName(outputEntryName(for: path)))"
+                )
             }
             directories[path] = exists
             guard !exists else { return }
         case .link:
             guard !path.isEmpty || options.allowsTopLink(header.target) else {
                 throw Refusal(
-                    reason: "the source is a link to the directory \(TarFilter.text(header.target))")
+                    reason: "the source is a link to the directory \(TarFilter.displayName(header.target))")
             }
             links.insert(path)
         case .hardLink:
-            let target: Path = try self.path(header.target)
+            let target: Path = try self.validatedPath(header.target)
             guard directories[Array(target.dropLast())] != nil else { throw refusal }
-            header.target = name(of: target)
+            header.target = outputEntryName(for: target)
             links.insert(path)
-        case .device where options.dropsPrivileges: return skipped.append(TarFilter.text(header.name))
+        case .device where options.dropsPrivileges: return skipped.append(TarFilter.displayName(header.name))
         case .device, .pipe: break
-        case nil: throw Refusal(reason: "\(TarFilter.text(header.name)) has an unknown file type")
+        case nil: throw Refusal(reason: "\(TarFilter.displayName(header.name)) has an unknown file type")
         }
-        header.name = name(of: path) + (header.kind == .directory ? [TarFilter.slash] : [])
+        header.name = outputEntryName(for: path) + (header.kind == .directory ? [TarFilter.slash] : [])
         if options.dropsPrivileges, header.kind != .directory { header.mode &= 0o1777 }
         output += header.encoded()
     }
@@ -142,17 +145,19 @@ package struct TarFilter {
     private static let slash: UInt8 = UInt8(ascii: "/")
     private static let dot: [UInt8] = [UInt8(ascii: ".")]
 
-    private static func text(_ name: [UInt8]) -> String { String(decoding: name.prefix(200), as: UTF8.self) }
+    private static func displayName(_ name: [UInt8]) -> String {
+        String(decoding: name.prefix(200), as: UTF8.self)
+    }
 
     /// Validates an entry's name, and returns its path below the top-level entry.
-    private func path(_ name: [UInt8]) throws(Refusal) -> Path {
+    private func validatedPath(_ name: [UInt8]) throws(Refusal) -> Path {
         let parts: Path = name.split(separator: TarFilter.slash).map(Array.init).filter {
             $0 != TarFilter.dot
         }
         let top: Path = options.name.map { [$0] } ?? []
         guard name.first != TarFilter.slash, !name.contains(0), parts.starts(with: top),
             !parts.contains(TarFilter.dot + TarFilter.dot)
-        else { throw Refusal(reason: "\(TarFilter.text(name)) is outside the requested path") }
+        else { throw Refusal(reason: "\(TarFilter.displayName(name)) is outside the requested path") }
         return Array(parts.dropFirst(top.count))
     }
 
@@ -160,7 +165,7 @@ package struct TarFilter {
         ((options.newName ?? options.name).map { [$0] } ?? []) + path
     }
 
-    private func name(of path: Path) -> [UInt8] {
+    private func outputEntryName(for path: Path) -> [UInt8] {
         let start: Path = options.hasBareNames && options.name != nil ? [] : [TarFilter.dot]
         return Array((start + outputPath(path)).joined(separator: [TarFilter.slash]))
     }

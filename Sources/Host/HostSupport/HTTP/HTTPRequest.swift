@@ -22,11 +22,11 @@ package struct HTTPRequest: Equatable {
         method = request.method
         headers = message.fields
         let (place, parameters) = HTTPRequest.splitOnce(ArraySlice(request.target.utf8), at: "?")
-        path = place.split(separator: UInt8(ascii: "/")).map(HTTPRequest.decoded)
+        path = place.split(separator: UInt8(ascii: "/")).map(HTTPRequest.percentDecoded)
         for parameter in parameters.split(separator: UInt8(ascii: "&")) {
             let spaced = parameter.map { $0 == UInt8(ascii: "+") ? UInt8(ascii: " ") : $0 }
             let (name, value) = HTTPRequest.splitOnce(spaced[...], at: "=")
-            query[HTTPRequest.decoded(name)] = HTTPRequest.decoded(value)
+            query[HTTPRequest.percentDecoded(name)] = HTTPRequest.percentDecoded(value)
         }
     }
 
@@ -38,7 +38,7 @@ package struct HTTPRequest: Equatable {
     }
 
     /// Percent-decodes `bytes`. A percent sign that isn't followed by two hexadecimal digits is left unchanged.
-    private static func decoded(_ bytes: ArraySlice<UInt8>) -> String {
+    private static func percentDecoded(_ bytes: ArraySlice<UInt8>) -> String {
         var (rest, plain) = (bytes, [UInt8]())
         while let byte = rest.popFirst() {
             let digits = rest.prefix(2).compactMap { Character(Unicode.Scalar($0)).hexDigitValue }

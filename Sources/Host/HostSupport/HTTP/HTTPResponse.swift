@@ -39,7 +39,7 @@ package struct HTTPResponse: Equatable {
         HTTPResponse(status: status, type: "application/json", body: Array("\(value)\n".utf8))
     }
 
-    func head(isStream: Bool) -> [UInt8] {
+    func encodedHead(isStream: Bool) -> [UInt8] {
         let length = isStream ? "Transfer-Encoding: chunked" : "Content-Length: \(body.count)"
         let fields = ["Content-Type: \(type)", length, "Connection: close"] + headers
         return HTTPMessageHead.encodeResponse(status.rawValue, fields: fields)
@@ -47,12 +47,12 @@ package struct HTTPResponse: Equatable {
 }
 
 /// The chunked body of a response whose length isn't known in advance.
-package struct HTTPStream {
+package struct ChunkedResponseWriter {
     let connection: Int32
 
     /// Sends the response head. Fails if the client has disconnected.
     package init?(_ response: HTTPResponse, to connection: Int32) {
-        guard FileBytes.write(response.head(isStream: true), to: connection) else { return nil }
+        guard FileBytes.write(response.encodedHead(isStream: true), to: connection) else { return nil }
         self.connection = connection
     }
 
@@ -66,7 +66,7 @@ package struct HTTPStream {
     package func end() { _ = FileBytes.write(Array("0\r\n\r\n".utf8), to: connection) }
 
     /// Sleeps for `milliseconds`, and returns false as soon as the client disconnects.
-    package func wait(milliseconds: Int) -> Bool {
+    package func sleepWhileConnected(milliseconds: Int) -> Bool {
         Poll.wait(for: Poll.Source(connection, events: 0), milliseconds: milliseconds) != .ready
     }
 }

@@ -4,7 +4,7 @@
 //
 //   Each connection gets its own process, which answers one request and exits. So a slow client, a long stream or a crash
 //   delays no other client, and a response's memory is freed on exit. These processes exit with the server.
-//   They never parse the client's bytes themselves: see `ConfinedParser`.
+//   They never parse the client's bytes themselves: see `SandboxedRequestParser`.
 
 import Glibc
 import Primitives
@@ -37,13 +37,13 @@ package struct HTTPServer {
     /// - Parameter respond: returns the response, or nil if it has written to the connection itself.
     package func serveRequests<Request: ParsedRequest>(_ respond: (Request, Int32) -> HTTPResponse?) -> Never
     {
-        serve { connection in HTTPServer.answer(connection) { respond($0, connection) } }
+        serveConnections { connection in HTTPServer.handleRequest(connection) { respond($0, connection) } }
     }
 
     /// Accepts connections, and forks a process for each.
     ///
     /// - Parameter answer: runs in the connection's own process.
-    package func serve(_ answer: (Int32) -> Void) -> Never {
+    package func serveConnections(_ answer: (Int32) -> Void) -> Never {
         let server = getpid()
         let limit = connectionsMaximum + (refusesWhenFull ? HTTPServer.refusalsMaximum : 0)
         var children = 0
@@ -74,17 +74,17 @@ package struct HTTPServer {
     }
 
     private func sendServiceUnavailable(_ connection: Int32) {
-        HTTPServer.answer(connection) { (_: HTTPRequest) in
+        HTTPServer.handleRequest(connection) { (_: HTTPRequest) in
             .text(.unavailable, "too many open connections (limit \(connectionsMaximum)); close a connection")
         }
     }
 
-    private static func answer<Request: ParsedRequest>(
+    private static func handleRequest<Request: ParsedRequest>(
         _ connection: Int32, _ respond: (Request) -> HTTPResponse?
     ) {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
-        let item: CBOR? = ConfinedParser.readHead(
+        let item: CBOR? = SandboxedRequestParser.readHead(
             from: connection, atMost: HTTPRequest.bytesMaximum, seconds: timeoutSeconds
         ) { Request(parsing: $0)?.item ?? .null }
         guard let item else { return }
@@ -93,7 +93,7 @@ package struct HTTPServer {
         let response =
             request.map(respond)
             ?? .text(.badRequest, "the request is not HTTP/1, or its headers exceed 64 KiB")
-        if let response, FileBytes.write(response.head(isStream: false), to: connection),
+        if let response, FileBytes.write(response.encodedHead(isStream: false), to: connection),
             request?.method != "HEAD"
         {
             _ = FileBytes.write(response.body, to: connection)

@@ -8,7 +8,7 @@ package enum ForkedWork {
     ///
     /// - Parameter body: runs in the child, and must leave the channel to its parent open.
     /// - Returns: nil if the child has no result, fails, times out, or exceeds the size limit.
-    package static func result(
+    package static func runInChildProcess(
         atMost limit: Int = 64 << 20, seconds: Int, _ body: (_ channel: Int32) -> [UInt8]?
     ) -> [UInt8]? {
         guard let (own, theirs) = Socket.pair(isBlocking: true) else { return nil }

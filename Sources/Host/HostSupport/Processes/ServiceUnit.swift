@@ -28,7 +28,8 @@ package struct ServiceUnit {
     /// Runs systemctl, and returns whether it succeeded.
     package func runSystemctl(_ words: [String]) -> Bool {
         let searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard let program = ProgramSearch.find("systemctl", directory: "/", searchPath: searchPath) else {
+        guard let program = ProgramSearch.findExecutable("systemctl", directory: "/", searchPath: searchPath)
+        else {
             return false
         }
         return ChildProcess([program] + (isRoot ? [] : ["--user"]) + words).run() == 0

@@ -25,11 +25,11 @@ package enum HumanReadable {
     /// Formats a duration, such as `7s`, `3m12s`, `5h02m` or `12d`.
     package static func duration(seconds: Int?) -> String {
         guard let seconds else { return "-" }
-        func two(_ value: Int) -> String { value < 10 ? "0\(value)" : "\(value)" }
+        func twoDigits(_ value: Int) -> String { value < 10 ? "0\(value)" : "\(value)" }
         switch seconds {
         case ..<60: return "\(seconds)s"
-        case ..<3600: return "\(seconds / 60)m\(two(seconds % 60))s"
-        case ..<86_400: return "\(seconds / 3600)h\(two(seconds / 60 % 60))m"
+        case ..<3600: return "\(seconds / 60)m\(twoDigits(seconds % 60))s"
+        case ..<86_400: return "\(seconds / 3600)h\(twoDigits(seconds / 60 % 60))m"
         default: return "\(seconds / 86_400)d"
         }
     }

@@ -56,7 +56,7 @@ extension JSON {
     }
 
     /// Returns this object with `pairs` inserted at the front, replacing members with the same keys.
-    package func adding(_ pairs: KeyValuePairs<String, JSON>) -> JSON {
+    package func addingMembers(_ pairs: KeyValuePairs<String, JSON>) -> JSON {
         guard case .object(let members) = self else { return self }
         let added = pairs.map { Member(key: $0.key, value: $0.value) }
         return .object(added + members.filter { member in !added.contains { $0.key == member.key } })
@@ -78,7 +78,7 @@ extension JSON: CustomStringConvertible {
         case .null: out += "null"
         case .bool(let value): out += value ? "true" : "false"
         case .number(let digits): out += digits
-        case .text(let text): JSON.quote(text, &out)
+        case .text(let text): JSON.appendQuoted(text, &out)
         case .list(let items):
             out += "["
             for (index, item) in items.enumerated() {
@@ -90,7 +90,7 @@ extension JSON: CustomStringConvertible {
             out += "{"
             for (index, member) in members.enumerated() {
                 if index > 0 { out += "," }
-                JSON.quote(member.key, &out)
+                JSON.appendQuoted(member.key, &out)
                 out += ":"
                 member.value.write(to: &out)
             }
@@ -98,7 +98,7 @@ extension JSON: CustomStringConvertible {
         }
     }
 
-    private static func quote(_ text: String, _ out: inout String) {
+    private static func appendQuoted(_ text: String, _ out: inout String) {
         out += "\""
         for scalar in text.unicodeScalars {
             switch scalar {
@@ -123,7 +123,7 @@ extension JSON {
     /// Parses a single JSON value. Fails if `bytes` are invalid, or nested more than 32 levels deep.
     package init?(parsing bytes: [UInt8]) {
         var reader = JSONReader(bytes: bytes[...])
-        guard let value = reader.value(depth: 0), reader.isAtEnd else { return nil }
+        guard let value = reader.parseValue(depth: 0), reader.isAtEnd else { return nil }
         self = value
     }
 }
@@ -139,50 +139,50 @@ private struct JSONReader {
         }
     }
 
-    mutating func value(depth: Int) -> JSON? {
+    mutating func parseValue(depth: Int) -> JSON? {
         skipSpace()
         guard depth < 32, let first = bytes.first else { return nil }
         switch first {
-        case UInt8(ascii: "{"): return object(depth: depth)
-        case UInt8(ascii: "["): return list(depth: depth)
-        case UInt8(ascii: "\""): return string().map(JSON.text)
+        case UInt8(ascii: "{"): return parseObject(depth: depth)
+        case UInt8(ascii: "["): return parseArray(depth: depth)
+        case UInt8(ascii: "\""): return parseString().map(JSON.text)
         case UInt8(ascii: "t"): return consume("true") ? .bool(true) : nil
         case UInt8(ascii: "f"): return consume("false") ? .bool(false) : nil
         case UInt8(ascii: "n"): return consume("null") ? .null : nil
-        default: return number()
+        default: return parseNumber()
         }
     }
 
-    private mutating func object(depth: Int) -> JSON? {
+    private mutating func parseObject(depth: Int) -> JSON? {
         bytes.removeFirst()
         var members: [JSON.Member] = []
         skipSpace()
         if consume("}") { return .object([]) }
         repeat {
             skipSpace()
-            guard let key = string() else { return nil }
+            guard let key = parseString() else { return nil }
             skipSpace()
-            guard consume(":"), let value = value(depth: depth + 1) else { return nil }
+            guard consume(":"), let value = parseValue(depth: depth + 1) else { return nil }
             members.append(JSON.Member(key: key, value: value))
             skipSpace()
         } while consume(",")
         return consume("}") ? .object(members) : nil
     }
 
-    private mutating func list(depth: Int) -> JSON? {
+    private mutating func parseArray(depth: Int) -> JSON? {
         bytes.removeFirst()
         var items: [JSON] = []
         skipSpace()
         if consume("]") { return .list([]) }
         repeat {
-            guard let value = value(depth: depth + 1) else { return nil }
+            guard let value = parseValue(depth: depth + 1) else { return nil }
             items.append(value)
             skipSpace()
         } while consume(",")
         return consume("]") ? .list(items) : nil
     }
 
-    private mutating func number() -> JSON? {
+    private mutating func parseNumber() -> JSON? {
         let digits = bytes.prefix { "+-.0123456789Ee".utf8.contains($0) }
         let text = String(decoding: digits, as: UTF8.self)
         guard digits.count <= 64, Double(text) != nil, !text.hasPrefix("+") else { return nil }
@@ -190,14 +190,14 @@ private struct JSONReader {
         return .number(text)
     }
 
-    private mutating func string() -> String? {
+    private mutating func parseString() -> String? {
         guard consume("\"") else { return nil }
         var out: [UInt8] = []
         while let byte = bytes.popFirst() {
             switch byte {
             case UInt8(ascii: "\""): return String(validating: out, as: UTF8.self)
             case UInt8(ascii: "\\"):
-                guard let scalar = escape() else { return nil }
+                guard let scalar = parseEscapeSequence() else { return nil }
                 out += String(scalar).utf8
             case 0..<0x20: return nil
             default: out.append(byte)
@@ -206,20 +206,20 @@ private struct JSONReader {
         return nil
     }
 
-    private mutating func escape() -> Unicode.Scalar? {
+    private mutating func parseEscapeSequence() -> Unicode.Scalar? {
         switch bytes.popFirst() {
         case UInt8(ascii: "n"): return "\n"
         case UInt8(ascii: "t"): return "\t"
         case UInt8(ascii: "r"): return "\r"
         case UInt8(ascii: "b"): return "\u{8}"
         case UInt8(ascii: "f"): return "\u{c}"
-        case UInt8(ascii: "u"): return codePoint()
+        case UInt8(ascii: "u"): return parseUnicodeEscape()
         case let byte? where "\"\\/".utf8.contains(byte): return Unicode.Scalar(byte)
         default: return nil
         }
     }
 
-    private mutating func codePoint() -> Unicode.Scalar? {
+    private mutating func parseUnicodeEscape() -> Unicode.Scalar? {
         guard let high = readUTF16Unit() else { return nil }
         guard (0xD800..<0xDC00).contains(high) else { return Unicode.Scalar(high) }
         guard consume("\\u"), let low = readUTF16Unit(), (0xDC00..<0xE000).contains(low) else { return nil }

@@ -9,12 +9,12 @@ package enum Redaction {
     static let mark = "[redacted]"
 
     /// Returns the text with likely secrets removed, and the number of removals.
-    package static func apply(_ text: String) -> (text: String, count: Int) {
+    package static func redactText(_ text: String) -> (text: String, count: Int) {
         var lines: [Substring] = []
         var count = 0
         var isInKey = false
         for line in text.lines {
-            let words = LineWords(line)
+            let words = LowercasedLine(line)
             // Remove all lines of a PEM private key.
             if isInKey {
                 if words.isKeyEnd { isInKey = false }
@@ -26,7 +26,7 @@ package enum Redaction {
                 count += 1
                 continue
             }
-            let (clean, found) = apply(line: line, words)
+            let (clean, found) = redactLine(line, words)
             lines.append(clean)
             count += found
         }
@@ -35,14 +35,14 @@ package enum Redaction {
 
     /// Redacts a workload's config in JSON. In its `command`, only the program and the option names are preserved, because any
     /// other argument could be a secret.
-    package static func apply(configuration text: String) -> (text: String, count: Int) {
+    package static func redactConfiguration(_ text: String) -> (text: String, count: Int) {
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else { return (text, 0) }
         var count = 0
         let clean = members.map { member -> JSON.Member in
             guard member.key == "command", let program = member.value.list.first else { return member }
             var words = [program]
             for word in member.value.list.dropFirst() {
-                let kept = name(ofOption: word.text ?? "")
+                let kept = optionPrefix(of: word.text ?? "")
                 if kept == word.text {
                     words.append(word)
                 } else {
@@ -57,7 +57,7 @@ package enum Redaction {
 
     /// Returns the option part of a word: `--name`, `--name=` for `--name=value`, or `-p` for `-pVALUE`. Empty if the word isn't
     /// an option.
-    private static func name(ofOption word: String) -> String {
+    private static func optionPrefix(of word: String) -> String {
         guard word.hasPrefix("-") else { return "" }
         if let equals = word.firstIndex(of: "=") { return String(word[...equals]) }
         return word.hasPrefix("--") ? word : String(word.prefix(2))
@@ -65,10 +65,10 @@ package enum Redaction {
 
     /// Redacts one line. Each regex is tried only if the line contains one of its keywords, because regex matching takes
     /// microseconds per byte and a line can be many kilobytes long.
-    private static func apply(line: Substring, _ words: LineWords) -> (Substring, Int) {
+    private static func redactLine(_ line: Substring, _ words: LowercasedLine) -> (Substring, Int) {
         var text: String?
         var count = 0
-        func replace(_ pattern: Regex<(Substring, Substring)>) {
+        func redactMatches(_ pattern: Regex<(Substring, Substring)>) {
             text = (text ?? String(line)).replacing(pattern) { match in
                 // The text before the secret stays, to show what was removed.
                 if match.output.0.hasSuffix(mark) { return String(match.output.0) }
@@ -76,18 +76,18 @@ package enum Redaction {
                 return String(match.output.1) + mark
             }
         }
-        if words.containsAny(["://"]), words.containsAny(["@"]) { replace(userInfo) }
-        if words.containsAny(["authorization", "bearer", "basic"]) { replace(authorization) }
+        if words.containsAny(["://"]), words.containsAny(["@"]) { redactMatches(userInfo) }
+        if words.containsAny(["authorization", "bearer", "basic"]) { redactMatches(authorization) }
         if words.containsAny(options) {
-            replace(option)
-            replace(userPair)
+            redactMatches(option)
+            redactMatches(userPair)
         }
         if words.containsAny(names) {
-            replace(quotedPair)
-            replace(inQuotes)
-            replace(inApostrophes)
-            replace(named)
-            replace(argument)
+            redactMatches(quotedPair)
+            redactMatches(inQuotes)
+            redactMatches(inApostrophes)
+            redactMatches(named)
+            redactMatches(argument)
         }
         if words.containsAny(shapes) {
             text = (text ?? String(line)).replacing(shape) { _ in
@@ -149,7 +149,7 @@ package enum Redaction {
 }
 
 /// A lowercased line, for searching keywords by their bytes.
-private struct LineWords {
+private struct LowercasedLine {
     private let bytes: [UInt8]
 
     init(_ line: Substring) {
@@ -163,12 +163,14 @@ private struct LineWords {
     func containsAny(_ words: [String]) -> Bool {
         words.contains { word in
             let word = Array(word.utf8)
-            return bytes.withUnsafeBufferPointer { line in word.withUnsafeBufferPointer { find($0, in: line) }
+            return bytes.withUnsafeBufferPointer { line in
+                word.withUnsafeBufferPointer { containsWord($0, in: line) }
             }
         }
     }
 
-    private func find(_ word: UnsafeBufferPointer<UInt8>, in line: UnsafeBufferPointer<UInt8>) -> Bool {
+    private func containsWord(_ word: UnsafeBufferPointer<UInt8>, in line: UnsafeBufferPointer<UInt8>) -> Bool
+    {
         guard let first = word.first, word.count <= line.count else { return false }
         for start in 0...(line.count - word.count) where line[start] == first {
             if word.indices.allSatisfy({ line[start + $0] == word[$0] }) { return true }

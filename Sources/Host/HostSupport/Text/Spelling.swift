@@ -12,12 +12,12 @@ package enum Spelling {
     ]
 
     /// Returns the known word that is most similar to `word`, or nil if none is close.
-    package static func nearest(to word: String, among known: [String]) -> String? {
+    package static func closestMatch(to word: String, in known: [String]) -> String? {
         SpellingSuggestion.closestMatch(to: word, in: known)
     }
 
     /// Splits a command line into words, honouring simple quotes as a shell would. The result is used only in suggestions.
-    package static func words(_ text: String) -> [String] {
+    package static func splitCommandLine(_ text: String) -> [String] {
         var words: [String] = []
         var word: String?
         var quote: Character?

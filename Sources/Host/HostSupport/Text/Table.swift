@@ -12,7 +12,7 @@ package struct Table {
         }
     }
 
-    package mutating func add(_ cells: [String]) { rows.append(cells.map(Table.sanitized)) }
+    package mutating func addRow(_ cells: [String]) { rows.append(cells.map(Table.sanitized)) }
 
     package var text: String {
         let all = [columns.map(\.title)] + rows

@@ -22,7 +22,7 @@ package enum AlertsFile {
         _ bytes: [UInt8], file: String,
         variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
     ) throws(ConfigurationFailure) -> [AlertReceiver] {
-        try TextFileNormalizer.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             do throws(ConfigurationProblem) { return try receivers(bytes, Reader(variable: variable)) } catch
             {
                 throw ConfigurationFailure(file: file, problems: [error])
@@ -47,14 +47,14 @@ package enum AlertsFile {
     private static func receivers(_ bytes: [UInt8], _ reader: Reader) throws(ConfigurationProblem)
         -> [AlertReceiver]
     {
-        let root = try YAMLDocument.read(bytes)
+        let root = try YAMLDocument.parse(bytes)
         guard case .mapping(let pairs) = root.content else {
             throw ConfigurationProblem(
                 line: root.line, "the file has no keys", fix: "start the file with \"mesh: 1\"")
         }
-        let values = try ConfigurationCompiler.uniqueKeys(
-            pairs, known: ["mesh", "alerts"], what: "an alerts file")
-        try ConfigurationCompiler.checkSchema(pairs.first, line: root.line)
+        let values = try ConfigurationCompiler.valuesByUniqueKey(
+            pairs, knownKeys: ["mesh", "alerts"], context: "an alerts file")
+        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: root.line)
         guard let list = values["alerts"], !list.isNull else {
             throw ConfigurationProblem(
                 line: root.line, "alerts has no receivers", fix: "add a receiver, or write alerts: none")
@@ -82,8 +82,8 @@ package enum AlertsFile {
         guard case .mapping(let pairs) = item.content else { return try webhookReceiver(nil, item, reader) }
         let named = pairs.compactMap { $0.key.text.flatMap(AlertReceiver.ServiceKind.init) }
         let own = named.isEmpty ? mailKeys + ["token"] : named == [.mail] ? mailKeys : hookKeys
-        let values = try ConfigurationCompiler.uniqueKeys(
-            pairs, known: forms + own + ["only", "for"], what: "this receiver")
+        let values = try ConfigurationCompiler.valuesByUniqueKey(
+            pairs, knownKeys: forms + own + ["only", "for"], context: "this receiver")
         guard named.count == 1, let target = values[named[0].rawValue] else {
             throw ConfigurationProblem(
                 line: item.line,
@@ -192,7 +192,7 @@ package enum AlertsFile {
                 }
                 text = found
             }
-            if key != "password" { text = TextFileNormalizer.trimmed(text) }
+            if key != "password" { text = TextFileNormalizer.trimmingNonASCIISpaces(text) }
             guard !text.isEmpty, text.utf8.count <= 2_048,
                 !text.utf8.contains(where: { $0 < 32 || $0 == 127 })
             else {

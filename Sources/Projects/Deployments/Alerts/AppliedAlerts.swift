@@ -60,7 +60,8 @@ package struct AppliedAlerts {
         outcomes.add(
             alerts: OutcomeText(receivers.isEmpty ? "disabled" : "will be sent to \(summary)", json: summary))
         let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
-        return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
+        return behind
+            + stored.deliveryFindings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
             + stored.unmatchedFilterFindings(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
     }
 }

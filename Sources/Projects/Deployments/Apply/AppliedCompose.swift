@@ -71,7 +71,7 @@ package struct AppliedCompose {
         SharedVolumes.addSharedVolumes(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
-                _ = try SecretSources.output(of: command)
+                _ = try SecretCommandRunner.output(of: command)
             }
         }
         SecretAndConfigTracking.addContentHashes(&workloads, in: directories)
@@ -117,7 +117,7 @@ package struct AppliedCompose {
     /// Returns `path` in the absolute form with which another machine reads the same project.
     package func portablePath(_ path: String) -> String {
         known.identity.followsLinks
-            ? FilePath.resolved(LogicalPath.absolute(path)) : LogicalPath.absolute(path)
+            ? FilePath.resolvingSymlinks(LogicalPath.absolute(path)) : LogicalPath.absolute(path)
     }
 
     /// The files of `--env-file` or `COMPOSE_ENV_FILES`.
@@ -174,14 +174,16 @@ package struct AppliedCompose {
             guard spec.isFromCompose,
                 ProgramName.sanitized(ownName) == ProgramName.sanitized(plan.project.name),
                 FileStatus(spec.source) != nil,
-                FilePath.resolved(directory) != FilePath.resolved(plan.project.directory)
+                FilePath.resolvingSymlinks(directory) != FilePath.resolvingSymlinks(plan.project.directory)
             else { continue }
             // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
             // directory on another host.
             let isOwn = StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec == nil
             // A project received from another machine is expected to be in a different directory here than where it was first applied.
             if let received, !isOwn || !hasOwnBinds(spec) || directory == received.directory { continue }
-            guard isOwn || !isExport && StoredOrders.isSignedHere(name, in: paths) else { continue }
+            guard isOwn || !isExport && StoredOrders.isOrderSignedByThisHost(name, in: paths) else {
+                continue
+            }
             throw CommandError(
                 "\(spec.source) already uses the project name \(known.identity.name), and owns the workload "
                     + "\(name); nothing was changed",
@@ -228,7 +230,7 @@ package struct AppliedCompose {
         let others: [(WorkloadName, WorkloadSpec)] = deployedSpecs(in: paths).filter { name, spec in
             guard let received else {
                 return FileStatus(spec.source) != nil
-                    && FilePath.resolved(spec.source) != FilePath.resolved(source)
+                    && FilePath.resolvingSymlinks(spec.source) != FilePath.resolvingSymlinks(source)
             }
             // Treat another directory of the sender as a separate file only if the service has no writable bind mounts there. All
             // the sender's directories map to one directory on this host, so their mounts would be mixed.

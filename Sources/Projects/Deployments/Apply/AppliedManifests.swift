@@ -55,7 +55,7 @@ package struct AppliedManifests {
     /// Returns whether a file is a Kubernetes manifest. Scans its text instead of parsing it, because unrendered templates aren't
     /// valid YAML.
     package static func isManifest(_ bytes: [UInt8]) -> Bool {
-        guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
+        guard let text = try? TextFileNormalizer.convertToUTF8(bytes) else { return false }
         // Split at carriage returns too, because YAML accepts them as line endings.
         let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
         func hasKey(_ key: String) -> Bool {
@@ -77,7 +77,7 @@ package struct AppliedManifests {
             bytes = try SOPSFile.decryptIfNeeded(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
-        let text = String(decoding: (try? TextFileNormalizer.utf8(bytes)) ?? bytes, as: UTF8.self)
+        let text = String(decoding: (try? TextFileNormalizer.convertToUTF8(bytes)) ?? bytes, as: UTF8.self)
         if let line = ManifestText.templateLine(in: text),
             case .refused(let what, let fix) = ManifestText.unrendered
         {

@@ -25,7 +25,10 @@ package struct AppliedPrograms {
 
     /// Parses the file into workloads. Returns nil if it has none of the supported formats.
     package func read(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
-        guard let text = (try? TextFileNormalizer.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) })
+        guard
+            let text = (try? TextFileNormalizer.convertToUTF8(bytes)).map({
+                String(decoding: $0, as: UTF8.self)
+            })
         else {
             return nil
         }
@@ -88,7 +91,7 @@ package struct AppliedPrograms {
                     return nil
                 }
                 guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
-                return (try? TextFileNormalizer.utf8(bytes)) ?? bytes
+                return (try? TextFileNormalizer.convertToUTF8(bytes)) ?? bytes
             }, list: FileBytes.entryNames(inDirectory:))
     }
 

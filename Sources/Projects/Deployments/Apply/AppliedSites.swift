@@ -88,7 +88,7 @@ package enum AppliedSites {
     private static func rejectSite(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
         let failure = CommandError("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
         guard workload.isFromManifest else { throw failure }
-        Notices.send("note: an Ingress rule isn't served: \(failure)\n")
+        UserNotices.send("note: an Ingress rule isn't served: \(failure)\n")
     }
 
     private static func resolvedSite(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
@@ -191,7 +191,7 @@ package enum AppliedSites {
     {
         for bypass in workloads.flatMap({ $0.spec.accessControlBypassErrors(in: $0.configuration.publish) }
         ) {
-            Notices.send("note: \(bypass)\n")
+            UserNotices.send("note: \(bypass)\n")
         }
         let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
@@ -227,13 +227,13 @@ package enum AppliedSites {
         if let unseen = networks.first(where: {
             ($0.address.v4 ?? 0x7F00_0001) >> 24 == 127
         }) {
-            Notices.send(
+            UserNotices.send(
                 "note: from: \(unseen) matches no clients, because sites don't see IPv6 or "
                     + "loopback addresses\n"
             )
         }
         for (host, why) in report.status?.others.sorted(by: { $0.key < $1.key }) ?? [] {
-            Notices.send(Table.sanitized("note: \(host) doesn't serve all sites: \(why)") + "\n")
+            UserNotices.send(Table.sanitized("note: \(host) doesn't serve all sites: \(why)") + "\n")
         }
     }
 }

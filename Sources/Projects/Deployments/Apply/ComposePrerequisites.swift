@@ -92,7 +92,7 @@ package struct ComposePrerequisites {
                     continue
                 }
                 do throws(CommandError) { try store.adoptDigest(digest, as: name) } catch {
-                    Notices.send(
+                    UserNotices.send(
                         "mesh: cannot fetch the deployed image of \(name.shortName), "
                             + "so a different version may replace it: \(error.what)\n"
                     )
@@ -126,7 +126,7 @@ package struct ComposePrerequisites {
         switch file.content {
         case .text(let text): Array(text.utf8)
         case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
-        case .output(let command): try SecretSources.output(of: command)
+        case .output(let command): try SecretCommandRunner.output(of: command)
         }
     }
 
@@ -158,7 +158,7 @@ package struct ComposePrerequisites {
     static func changeOwner(_ path: String, toOwnerOf file: ComposeWorkload.ManagedFile) throws(CommandError)
     {
         guard let owner = file.owner, owner != "0:0" else { return }
-        let run: ToolRun = try UserNamespaceRun.run(["chown", owner, path])
+        let run: ExternalToolRun = try UserNamespaceCommands.run(["chown", owner, path])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot change the owner of \(file.name) to \(owner): "

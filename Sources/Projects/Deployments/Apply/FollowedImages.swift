@@ -17,7 +17,7 @@ extension ImageStore {
     }
 
     func warnOfStale(_ name: ImageName, _ error: CommandError) {
-        Notices.send(
+        UserNotices.send(
             "mesh: cannot pull \(name.shortName), using the local image: \(error.what)\n"
         )
     }

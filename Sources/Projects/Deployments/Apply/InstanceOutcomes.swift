@@ -21,7 +21,7 @@ package struct InstanceOutcomes {
                 "workload": .text(instance.workload), "instance": .text(instance.id),
                 "done": .bool(true),
                 "outcome": .text(outcome.json),
-            ]).adding(details))
+            ]).addingMembers(details))
     }
 
     package mutating func addFailure(_ instance: Instance, _ what: String, fix: String) {

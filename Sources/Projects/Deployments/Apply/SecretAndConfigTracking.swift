@@ -32,7 +32,8 @@ package enum SecretAndConfigTracking {
                     switch file.content {
                     case .text(let text): SHA256.hash(Array(text.utf8)).hex
                     case .copy(let path): hash(ofFile: path)
-                    case .output(let command): SecretSources.cachedOutput(command).map { SHA256.hash($0).hex }
+                    case .output(let command):
+                        SecretCommandRunner.cachedOutput(command).map { SHA256.hash($0).hex }
                     }
                 lines.append("\(wanted ?? "") \(file.owner ?? "") \(file.mode)")
                 let written = hash(

@@ -41,7 +41,7 @@ package struct SharedNetworks {
             do { callers = try links.link(&configuration, in: networks) } catch { throw error.error(paths) }
             for (caller, network) in callers {
                 let isNew = !known.contains { $0.from.matches(caller) }
-                table.add([
+                table.addRow([
                     configuration.workload.description, caller.description, network, isNew ? "new" : "",
                 ])
                 hasCallers = true

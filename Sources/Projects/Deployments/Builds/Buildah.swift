@@ -82,7 +82,9 @@ struct Buildah {
         return id
     }
 
-    func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError) -> ToolRun {
+    func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError)
+        -> ExternalToolRun
+    {
         let former = try id(of: name)
         var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
         // Use chroot isolation if no container runtime is installed, because `RUN` instructions would otherwise need one.
@@ -112,14 +114,14 @@ struct Buildah {
         Buildah.lastOutputWord(try run(["images", "--quiet", tag(name)]))
     }
 
-    private static func lastOutputWord(_ run: ToolRun) -> String? {
+    private static func lastOutputWord(_ run: ExternalToolRun) -> String? {
         String(decoding: run.output, as: UTF8.self).split(whereSeparator: \.isWhitespace).last.map(
             String.init)
     }
 
     /// Runs buildah in an empty directory, because buildah looks for a Dockerfile in its working directory first.
-    private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ToolRun {
-        try ToolRun.run(
+    private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ExternalToolRun {
+        try ExternalToolRun.run(
             ImageSource.toolPrefix + [
                 "env", "--chdir", directory + "/empty", "buildah", "--registries-conf",
                 directory + "/registries.conf",
@@ -130,6 +132,6 @@ struct Buildah {
 
     private static func isInstalled(_ program: String) -> Bool {
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
-        return ProgramSearch.find(program, directory: "/", searchPath: path) != nil
+        return ProgramSearch.findExecutable(program, directory: "/", searchPath: path) != nil
     }
 }

@@ -61,13 +61,13 @@ struct ImageBuilds {
         } else if let file = order.dockerfile {
             options += ["--file", file]
         }
-        Notices.send("mesh: building \(name.shortName)\n")
+        UserNotices.send("mesh: building \(name.shortName)\n")
         let built = try buildah.build(order.context, options, as: name)
         guard built.hasSucceeded else {
             let said =
                 String(decoding: built.output, as: UTF8.self).lines.suffix(10)
                 + built.errorOutput.lines.suffix(20).dropLast()
-            Notices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
+            UserNotices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
             throw CommandError(
                 "cannot build \(location): " + ImageToolErrors.lastOutput(built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {
@@ -160,7 +160,7 @@ struct ImageBuilds {
                 options += ["--secret", "id=\(name),src=\(try buildah.writeFile("secret-\(index)", text))"]
             case .output(let command):
                 let path = try buildah.writeFile("secret-\(index)", "")
-                try FileContent.write(try SecretSources.output(of: command), to: path)
+                try FileContent.write(try SecretCommandRunner.output(of: command), to: path)
                 options += ["--secret", "id=\(name),src=\(path)"]
             }
         }

@@ -57,10 +57,11 @@ extension ComposeDirectory {
     /// Returns the unlinked release directories next to `target`, if `target` is in a `releases` directory. Capistrano and
     /// similar tools move the symbolic link `current` from one such directory to the next.
     private func releases(beside target: String) -> [ProjectChoice.Candidate] {
-        let top: String = FilePath.resolved(FilePath.directory(of: directory))
+        let top: String = FilePath.resolvingSymlinks(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
         // Skip release directories that a symbolic link points to, because each belongs to that link's project.
-        let linked = Set(FileBytes.entryNames(inDirectory: top).map { FilePath.resolved("\(top)/\($0)") })
+        let linked = Set(
+            FileBytes.entryNames(inDirectory: top).map { FilePath.resolvingSymlinks("\(top)/\($0)") })
         return FileBytes.entryNames(inDirectory: top + "/releases").compactMap { name in
             let path: String = "\(top)/releases/\(name)"
             return linked.contains(path) ? nil : ProjectChoice.Candidate(name: name, directory: path)

@@ -24,7 +24,7 @@ package struct ComposeDirectory {
     ///   - followsLinks: resolves symbolic links, as releases up to 0.4 did. Those releases also added the override file to a
     ///     file listed in `COMPOSE_FILE`.
     init(_ files: [String], _ options: ComposeSelection, isSearched: Bool, followsLinks: Bool = false) {
-        func place(_ path: String) -> String { followsLinks ? FilePath.resolved(path) : path }
+        func place(_ path: String) -> String { followsLinks ? FilePath.resolvingSymlinks(path) : path }
         (given, self.isSearched) = (files, isSearched)
         let placed: [String] = files.map(place)
         directory =
@@ -63,7 +63,7 @@ package struct ComposeDirectory {
         let selection: ComposeSelection = options ?? ComposeSelection()
         if case let files = filesFromEnvironment(selection), !files.isEmpty { return files }
         let here: String = ComposeEnvironment.initialDirectory(selection)
-        for var directory in [here, FilePath.resolved(here)] {
+        for var directory in [here, FilePath.resolvingSymlinks(here)] {
             while true {
                 if let project = composeFile(in: directory) { return [project] }
                 guard directory != "/" else { break }
@@ -97,7 +97,7 @@ package struct ComposeDirectory {
 
     /// Returns the first line that is neither blank nor a comment, or nil if there is none.
     private static func firstLine(_ bytes: [UInt8]) -> String? {
-        let lines: [ArraySlice<UInt8>] = ((try? TextFileNormalizer.utf8(bytes)) ?? bytes).split(
+        let lines: [ArraySlice<UInt8>] = ((try? TextFileNormalizer.convertToUTF8(bytes)) ?? bytes).split(
             separator: UInt8(ascii: "\n"))
         return lines.first { line in
             line.first { !" \t\r".utf8.contains($0) }.map { $0 != UInt8(ascii: "#") } ?? false
@@ -118,7 +118,7 @@ package struct ComposeDirectory {
     /// Returns whether a file is a compose file, judging by its top-level keys, or by its name if it can't be parsed.
     package static func isComposeFile(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSource(path: path, directory: "/")
-        guard let text = try? TextFileNormalizer.utf8(bytes) else { return false }
+        guard let text = try? TextFileNormalizer.convertToUTF8(bytes) else { return false }
         let words = ["services", "include"]
         guard words.contains(where: { text.contains(Array($0.utf8)) }) else {
             return names.contains { path.hasSuffix("/" + $0) }
@@ -147,7 +147,7 @@ package struct ComposeDirectory {
         let first: String = ComposeEnvironment.initialDirectory(options)
         // The `.env` of the command's directory takes precedence over the project's, as the shell's variables do.
         if isSearched, followsVariables, environment.namedFiles.isEmpty,
-            FilePath.resolved(first) != FilePath.resolved(directory)
+            FilePath.resolvingSymlinks(first) != FilePath.resolvingSymlinks(directory)
         {
             environment.shell.merge(try ComposeEnvironment(options, in: first).variables(read: read)) { $1 }
         }
@@ -229,7 +229,7 @@ package struct ComposeDirectory {
             throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
         }
         do throws(ConfigurationProblem) {
-            return try TextFileNormalizer.text(bytes, atMost: Limits.composeFileBytesMaximum)
+            return try TextFileNormalizer.decodeText(bytes, atMost: Limits.composeFileBytesMaximum)
         } catch {
             throw FileNote(error.line, error.error, file: path)
         }

@@ -38,7 +38,7 @@ struct ComposeDocument {
             return try parseYAML(bytes, source)
         } catch {
             // Retry with plain spaces, in case unusual space characters caused the error.
-            if let plain = TextFileNormalizer.withPlainSpaces(bytes),
+            if let plain = TextFileNormalizer.replacingNonASCIISpaces(bytes),
                 let values = try? parseYAML(plain, source)
             {
                 return values
@@ -55,8 +55,8 @@ struct ComposeDocument {
                 line: 1, "the file has more than \(Limits.composeFileBytesMaximum) bytes",
                 fix: "split it, or specify another file")
         }
-        let bytes = try TextFileNormalizer.utf8(bytes)
-        let text = try YAMLDocument.validText(bytes)
+        let bytes = try TextFileNormalizer.convertToUTF8(bytes)
+        let text = try YAMLDocument.decodeValidatedUTF8(bytes)
         try rejectYAMLBombs(bytes)
         do {
             let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
@@ -119,7 +119,7 @@ struct ComposeDocument {
         }
         guard anchors > 8, aliases > 32, let complexKey else { return }
         throw ConfigurationProblem(
-            line: YAMLDocument.line(of: complexKey, in: bytes),
+            line: YAMLDocument.lineNumber(ofByteAt: complexKey, in: bytes),
             "complex keys are not allowed in a file with many anchors", fix: "use a plain string as the key")
     }
 
@@ -154,7 +154,7 @@ struct ComposeDocument {
         switch node {
         case .scalar(let scalar):
             let isPlain = scalar.style == .plain
-            let text = isPlain ? TextFileNormalizer.trimmed(scalar.string) : scalar.string
+            let text = isPlain ? TextFileNormalizer.trimmingNonASCIISpaces(scalar.string) : scalar.string
             let isNull = isPlain && ["", "~", "null", "Null", "NULL"].contains(text)
             return made(isNull ? .null : .text(text, isPlain: isPlain))
         case .sequence(let sequence):
@@ -195,7 +195,10 @@ struct ComposeDocument {
             if name.string == "<<", name.style == .plain {
                 merged += try self.mergeKeyEntries(value, keyLine)
             } else {
-                own.append(.init(key: TextFileNormalizer.trimmed(name.string), line: keyLine, value: value))
+                own.append(
+                    .init(
+                        key: TextFileNormalizer.trimmingNonASCIISpaces(name.string), line: keyLine,
+                        value: value))
             }
         }
         // The first definition wins: the mapping's own keys, then the merged ones in their order.

@@ -12,15 +12,15 @@ package enum LogicalPath {
         else {
             return typed
         }
-        return FilePath.resolved(path)
+        return FilePath.resolvingSymlinks(path)
     }
 
     /// The working directory with symbolic links preserved. `PWD` is used only if it resolves to the current directory, because a
     /// program may have changed directory without updating `PWD`.
     private static var workingDirectory: String {
-        let real: String = FilePath.resolved(".")
+        let real: String = FilePath.resolvingSymlinks(".")
         guard let shell = getenv("PWD").map({ MountRoles.absolutePath(String(cString: $0), in: "/") }),
-            FilePath.resolved(shell) == real
+            FilePath.resolvingSymlinks(shell) == real
         else { return real }
         return shell
     }

@@ -114,7 +114,7 @@ package struct ProjectNames {
         guard FileStatus(path)?.isDirectory == false,
             let bytes = FileBytes.read(path, limit: Limits.composeFileBytesMaximum)
         else { return nil }
-        return (try? TextFileNormalizer.text(bytes, atMost: Limits.composeFileBytesMaximum))
+        return (try? TextFileNormalizer.decodeText(bytes, atMost: Limits.composeFileBytesMaximum))
             ?? String(decoding: bytes, as: UTF8.self)
     }
 

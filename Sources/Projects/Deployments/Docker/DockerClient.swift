@@ -16,10 +16,12 @@ package struct DockerClient {
     package init(unchecked line: String) throws(CommandError) {
         // Find the real `docker` binary, because the name may be a symbolic link to mesh. Do so for `sudo docker` too, because
         // `sudo` drops the variable that bypasses those links.
-        let words: [String] = Spelling.words(line).map { $0 == "docker" ? RealDocker.program($0) ?? $0 : $0 }
+        let words: [String] = Spelling.splitCommandLine(line).map {
+            $0 == "docker" ? RealDocker.program($0) ?? $0 : $0
+        }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = words.first, program != "docker",
-            ProgramSearch.find(program, directory: ".", searchPath: path) != nil
+            ProgramSearch.findExecutable(program, directory: ".", searchPath: path) != nil
         else {
             throw CommandError(
                 "\"\(words.first ?? "")\" isn't installed, so nothing was changed",
@@ -31,7 +33,7 @@ package struct DockerClient {
     /// Creates a client, and throws if the docker engine doesn't respond.
     package init(_ line: String) throws(CommandError) {
         try self.init(unchecked: line)
-        let run = try ToolRun.run(command + ["version"], hasStalled: DockerClient.makeTimeoutCheck())
+        let run = try ExternalToolRun.run(command + ["version"], hasStalled: DockerClient.makeTimeoutCheck())
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
@@ -50,7 +52,7 @@ package struct DockerClient {
     /// a timeout.
     package func inspectImage(_ name: String) throws(CommandError) -> JSON? {
         let isLate: () -> Bool = DockerClient.makeTimeoutCheck(seconds: 10)
-        let run = try ToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
+        let run = try ExternalToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
         guard run.hasSucceeded else { return isLate() ? nil : .null }
         return JSON(parsing: run.output)?.list.first ?? .null
     }
@@ -58,7 +60,7 @@ package struct DockerClient {
     /// Returns the output lines of a docker command, or nil if the command fails or times out.
     package func outputLines(_ words: [String]) -> [String]? {
         guard
-            let run = try? ToolRun.run(
+            let run = try? ExternalToolRun.run(
                 command + words, hasStalled: DockerClient.makeTimeoutCheck(seconds: 10)),
             run.hasSucceeded
         else { return nil }
@@ -67,8 +69,10 @@ package struct DockerClient {
 
     /// Runs a docker command, and returns its output lines.
     @discardableResult
-    package func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {
-        let run = try ToolRun.run(command + words, through: pipe)
+    package func run(_ words: [String], through pipe: ExternalToolRun.Pipe? = nil) throws(CommandError)
+        -> [String]
+    {
+        let run = try ExternalToolRun.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker \(words[0]) failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
@@ -79,14 +83,16 @@ package struct DockerClient {
 
     /// Runs docker with another program's output piped to its standard input. Throws if either program fails.
     func pipeInput(_ words: [String], from source: Source) throws(CommandError) {
-        let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
-            try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
+        let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
+            try run(
+                words, through: ExternalToolRun.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
         }
-        let read: ToolRun
+        let read: ExternalToolRun
         switch source {
         case .files(let options):
-            read = try UserNamespaceRun.run(["tar", "--create", "--numeric-owner"] + options, through: pipe)
-        case .docker(let words): read = try ToolRun.run(command + words, through: pipe)
+            read = try UserNamespaceCommands.run(
+                ["tar", "--create", "--numeric-owner"] + options, through: pipe)
+        case .docker(let words): read = try ExternalToolRun.run(command + words, through: pipe)
         }
         guard read.hasSucceeded else {
             throw CommandError(
@@ -97,13 +103,15 @@ package struct DockerClient {
 
     /// Runs docker with its output going to a descriptor.
     package func write(_ words: [String], to descriptor: Int32) throws(CommandError) {
-        try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) })
+        try run(
+            words, through: ExternalToolRun.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) }
+        )
     }
 
     /// Runs docker, and returns the SHA-256 of its output. The output also goes to the descriptor, if there is one.
     func digest(of words: [String], writingTo descriptor: Int32? = nil) throws(CommandError) -> String {
         var hash = SHA256.Incremental()
-        let pipe = ToolRun.Pipe(STDOUT_FILENO) { output in
+        let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { output in
             var isOpen: Bool = descriptor != nil
             DockerClient.read(output) { bytes in
                 hash.update(bytes)

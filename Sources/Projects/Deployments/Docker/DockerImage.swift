@@ -80,7 +80,7 @@ package struct DockerImage {
             func time(_ duration: MonotonicTime.Duration) -> JSON {
                 .number(Int(clamping: duration.nanoseconds))
             }
-            config = config.adding([
+            config = config.addingMembers([
                 "Healthcheck": .object([
                     "Test": .list((["CMD"] + words).map(JSON.text)), "Interval": time(check.interval),
                     "Timeout": time(check.timeout), "StartPeriod": time(check.startPeriod),
@@ -88,7 +88,7 @@ package struct DockerImage {
                 ])
             ])
         }
-        return configuration.adding([
+        return configuration.addingMembers([
             "config": config, "container_config": .object(["Volumes": config["Volumes"]]),
         ])
     }

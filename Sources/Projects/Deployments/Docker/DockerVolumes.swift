@@ -58,7 +58,7 @@ package struct DockerVolumes {
 
     private func contentLabel(of volume: EjectedVolume) throws(CommandError) -> String {
         let script = "cd \"$1\" && find . -printf '%P %y %s %T@ %m %U:%G\\0' | LC_ALL=C sort -z | sha256sum"
-        let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory])
+        let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot read \(volume.title): \(ImageToolErrors.lastOutput(run.errorOutput))",
@@ -200,12 +200,12 @@ package struct DockerVolumes {
         try PrivateDirectory.make(home, in: paths)
         // The leading dot prevents a collision, because no volume name starts with one.
         let draft = "\(home)/.\(volume.name).coming"
-        defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
+        defer { _ = try? UserNamespaceCommands.removeTrees([draft]) }
         let source: [String] = ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]
         var read: Result<String, CommandError> = .success("")
-        let run: ToolRun = try UserNamespaceRun.unpack(
+        let run: ExternalToolRun = try UserNamespaceCommands.runUnpackScript(
             DockerVolumes.unpacking, [draft], into: home,
-            through: ToolRun.Pipe(STDIN_FILENO) { input in
+            through: ExternalToolRun.Pipe(STDIN_FILENO) { input in
                 read = Result { () throws(CommandError) in try docker.digest(of: source, writingTo: input) }
             })
         guard run.hasSucceeded else {

@@ -64,7 +64,7 @@ package struct EjectedProject {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories) {
             domain = try DomainHosts(runner)
             try domain?.waitUntilSynced()
-            groups = try domain?.groups() ?? []
+            groups = try domain?.volumeGroups() ?? []
             for hosts in [DomainHosts(own: runner)] + [domain].compactMap({ $0 }) {
                 try addWorkloads(hosts, compose)
             }
@@ -73,7 +73,9 @@ package struct EjectedProject {
             try add(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
         }
         let claims =
-            try domain?.allHosts().map(\.hostStatus).filter { $0.host != ImageHost.ownName(paths) } ?? []
+            try domain?.allHosts().map(\.hostStatus).filter {
+                $0.host != ImageServerWorkload.localHostName(paths)
+            } ?? []
         for workload in plan.workloads {
             let id = workload.configuration.workload
             let others = claims.filter { $0.assignments.keys.contains { $0.workload == id } }.map(\.host)
@@ -98,14 +100,14 @@ package struct EjectedProject {
         }
         var names: [WorkloadName] = []
         for work in works {
-            let order: PlacementOrder? = try hosts.acceptedOrder(.order(work.workload))
+            let order: PlacementOrder? = try hosts.fetchAcceptedOrder(.order(work.workload))
             if work.shouldRun || order?.isPause == true { names.append(work.workload) }
         }
         isRunning = isRunning || works.contains(where: \.shouldRun)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {
             throw CommandError(
                 "this host has no operator key for \(name)",
-                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
         }
         if !names.isEmpty { services.append((hosts, names)) }
     }
@@ -139,7 +141,7 @@ package struct EjectedProject {
     }
 
     private func remoteGroup(of title: String) -> VolumeGroup? {
-        groups.first { $0.volumes.contains(title) && $0.home != ImageHost.ownName(paths) }
+        groups.first { $0.volumes.contains(title) && $0.home != ImageServerWorkload.localHostName(paths) }
     }
 
     /// Returns true if the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
@@ -149,9 +151,9 @@ package struct EjectedProject {
             notes.append("\(title) stays on \(group.home)")
             return false
         }
-        let own = ImageHost.ownName(paths) ?? ""
+        let own = ImageServerWorkload.localHostName(paths) ?? ""
         _ = try GroupMove(group, to: own, domain)
-        let hostStatus = try HostDuty.hostStatus(of: own, domain)
+        let hostStatus = try HostStatusLookup.hostStatus(of: own, domain)
         guard group.copyCandidates(among: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
@@ -203,7 +205,7 @@ package struct EjectedProject {
             let group: VolumeGroup? = remoteGroup(of: volume.qualifiedName)
             let root = String(path.dropLast(mount.subpath.count))
             if group == nil, let used = volume.linkTarget, FileStatus(used) != nil,
-                FilePath.resolved(used) != FilePath.resolved(root)
+                FilePath.resolvingSymlinks(used) != FilePath.resolvingSymlinks(root)
             {
                 throw CommandError(
                     "\(service.service) has its data in \(used), but docker would mount \(root); nothing was changed",
@@ -337,6 +339,6 @@ package struct EjectedProject {
             "find", path, "-xdev", "-maxdepth", "3", "!", "-uid", "0", "!", "-uid", "65534", "-print",
             "-quit",
         ]
-        return (try? UserNamespaceRun.run(words))?.output.isEmpty == false
+        return (try? UserNamespaceCommands.run(words))?.output.isEmpty == false
     }
 }

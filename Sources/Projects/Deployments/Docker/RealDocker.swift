@@ -25,7 +25,7 @@ package enum RealDocker {
     private static func findAllOnPath(_ name: String) -> [String] {
         let path: String = ProcessEnvironment.environment()["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
         return path.split(separator: ":").compactMap {
-            ProgramSearch.find(name, directory: ".", searchPath: String($0))
+            ProgramSearch.findExecutable(name, directory: ".", searchPath: String($0))
         }
     }
 
@@ -39,11 +39,13 @@ package enum RealDocker {
             + ["/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec"].map {
                 $0 + "/docker/cli-plugins"
             }
-        return directories.compactMap { ProgramSearch.find("docker-compose", directory: ".", searchPath: $0) }
+        return directories.compactMap {
+            ProgramSearch.findExecutable("docker-compose", directory: ".", searchPath: $0)
+        }
     }
 
     private static func isMesh(_ path: String) -> Bool {
-        let real: String = FilePath.resolved(path)
-        return real.hasSuffix("/mesh") || real == FilePath.resolved("/proc/self/exe")
+        let real: String = FilePath.resolvingSymlinks(path)
+        return real.hasSuffix("/mesh") || real == FilePath.resolvingSymlinks("/proc/self/exe")
     }
 }

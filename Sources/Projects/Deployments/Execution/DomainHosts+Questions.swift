@@ -20,7 +20,8 @@ extension DomainHosts {
     /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
     func hasCompleteDomainView() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
-        return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
+        return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
+            () throws(CommandError) -> Bool? in
             let all: [Host] = try allHosts()
             if try placedWorkloads().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }

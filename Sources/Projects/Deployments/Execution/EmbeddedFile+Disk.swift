@@ -15,9 +15,9 @@ extension EmbeddedFile {
     init?(at path: String, confinement: String?, _ paths: MeshPaths) {
         self.init(at: path, as: "") { real in
             ![paths.state, paths.runtime, paths.domain].contains {
-                real.isWithin(path: FilePath.resolved($0))
+                real.isWithin(path: FilePath.resolvingSymlinks($0))
             }
-                && confinement.map { real.isWithin(path: FilePath.resolved($0)) } != false
+                && confinement.map { real.isWithin(path: FilePath.resolvingSymlinks($0)) } != false
         }
     }
 
@@ -55,7 +55,7 @@ extension EmbeddedFile {
         let opened: String = "/proc/self/fd/\(handle)"
         var status = stat()
         guard fstat(handle, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
-            status.st_size <= Limits.carriedBytesMaximum, isAllowed(FilePath.resolved(opened)),
+            status.st_size <= Limits.carriedBytesMaximum, isAllowed(FilePath.resolvingSymlinks(opened)),
             let content = try? FileContent.read(opened, atMost: Limits.carriedBytesMaximum)
         else { return nil }
         self.init(

@@ -46,7 +46,7 @@ struct FactGatherer {
         try awaitDomain(for: intent, isInvited: invited != nil)
         var facts = DomainFacts(
             own: try runner.map { try scopeFacts(DomainHosts(own: $0)) }
-                ?? .empty(on: ImageHost.ownName(paths) ?? ""),
+                ?? .empty(on: ImageServerWorkload.localHostName(paths) ?? ""),
             domain: try domain.map(scopeFacts), now: WallTime.current(),
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
@@ -95,13 +95,15 @@ struct FactGatherer {
         let view: VolumeView = try hosts.volumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
-            if let order = try hosts.acceptedOrder(.order(name)), order.spec != nil { orders[name] = order }
+            if let order = try hosts.fetchAcceptedOrder(.order(name)), order.spec != nil {
+                orders[name] = order
+            }
         }
         return ScopeFacts(hosts.scope, view, orders: orders)
     }
 
     private func volumeHolds(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeHold] {
-        guard let group = try hosts.group(of: name) else { return [] }
+        guard let group = try hosts.volumeGroup(of: name) else { return [] }
         let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
         return try group.volumes.compactMap { try BlockedVolume(among: [$0], home: group.home, hosts) }.map {
             VolumeHold(
@@ -136,7 +138,7 @@ struct FactGatherer {
         case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
         case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)
         case .archive(let path): return .archive(try archiveDirectory(path))
-        case .realPath(let path): return .text(FilePath.resolved(path))
+        case .realPath(let path): return .text(FilePath.resolvingSymlinks(path))
         case .backupKey(let id, let volume):
             var settings = BackupSettings()
             settings.keyID = id
@@ -155,7 +157,7 @@ struct FactGatherer {
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
         case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
-        case .policy: return .policy((try? StoredPolicies.compiled(paths)) ?? nil)
+        case .policy: return .policy((try? StoredPolicies.compiledPolicy(paths)) ?? nil)
         }
     }
 

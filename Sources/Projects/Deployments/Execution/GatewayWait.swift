@@ -30,18 +30,21 @@ package struct GatewayWait {
 
     /// Waits for the spec's published ports. Returns nil once they listen on every live host, or else the failure. In a domain, a
     /// port bound to one host's address has to open only on that host.
-    package func waitForPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    package func waitForPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.DeploymentOutcome? {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try waitForLocalPorts(of: spec) { return failure }
         return hosts.scope == .domain ? try waitForRemotePorts(of: spec) : nil
     }
 
-    private func waitForRemotePorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    private func waitForRemotePorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
+        .DeploymentOutcome?
+    {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         let own = try hosts.placedWorkloads().host
         var refusedSince: Int?
-        var failure: DomainHosts.Outcome?
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
+        var failure: DomainHosts.DeploymentOutcome?
+        try hosts.runner.wait(deadline: nil, recheckMilliseconds: RunnerClient.clockRecheck) {
+            () throws(CommandError) in
             let all = try hosts.allHosts()
             let now = MonotonicTime.millisecondsExcludingSuspend()
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
@@ -74,11 +77,13 @@ package struct GatewayWait {
         return failure
     }
 
-    private func waitForLocalPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+    private func waitForLocalPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
+        .DeploymentOutcome?
+    {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var refusedSince = begin
-        var failure: DomainHosts.Outcome?
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) {
+        var failure: DomainHosts.DeploymentOutcome?
+        try hosts.runner.wait(deadline: nil, recheckMilliseconds: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             let rows = try hosts.runner.listInstances()
             let now = MonotonicTime.millisecondsExcludingSuspend()
@@ -111,7 +116,7 @@ package struct GatewayWait {
     /// Waits for up to three seconds until the ports of stopped workloads are free for reuse.
     package func waitUntilPortsClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 2 * GatewayWait.retryMilliseconds
-        try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
+        try hosts.runner.wait(deadline: deadline, recheckMilliseconds: RunnerClient.sidecarRecheck) {
             () throws(CommandError) in
             guard let gateway = try hosts.runner.listInstances().first(where: { $0.workload == .gateway })
             else {

@@ -19,7 +19,7 @@ enum InstanceRestart {
             return outcomes.addFailure(
                 slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
         }
-        _ = try runner.ask(.restart(slot))
+        _ = try runner.sendRequest(.restart(slot))
         if let trouble = try waitForRestart(after: before, runner) {
             outcomes.addFailure(
                 slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
@@ -39,7 +39,8 @@ enum InstanceRestart {
             MonotonicTime.millisecondsExcludingSuspend() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0)
             + 60_000
         var failure: String? = "did not restart"
-        try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
+        try runner.wait(deadline: deadline, recheckMilliseconds: RunnerClient.sidecarRecheck) {
+            () throws(CommandError) in
             guard let now = try runner.listInstances().first(where: { $0.slot == before.slot }) else {
                 return true
             }

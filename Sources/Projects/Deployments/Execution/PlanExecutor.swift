@@ -86,7 +86,7 @@ package struct PlanExecutor {
             (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
             if found.needsImageHost(for: intent), let domain = DomainHosts.connectIfRunning(directories.paths)
             {
-                ImageHost.startServer(domain.runner)
+                ImageServerWorkload.startServer(domain.runner)
             }
             switch try run(found.operations) {
             case .done: return
@@ -103,7 +103,7 @@ package struct PlanExecutor {
                         "another command just changed one of \(subject), so this change was not applied",
                         fix: "check mesh history, and rerun the command if it is still needed")
                 }
-                Notices.send("mesh: another command has just changed one of \(subject); planning again\n")
+                UserNotices.send("mesh: another command has just changed one of \(subject); planning again\n")
             }
             intent = try source?.intent() ?? intent
         }
@@ -138,7 +138,7 @@ package struct PlanExecutor {
         case .makeDirectory(let path): try OriginDirectory.make(path, paths)
         case .storeKey(let key, let volumes, let notice):
             try BackupKey(text: key).save(for: volumes, paths)
-            if let notice { Notices.send("mesh: \(notice)\n") }
+            if let notice { UserNotices.send("mesh: \(notice)\n") }
         case .storeDirectory(_, let digest): try ProjectStore(paths).store(archives[digest] ?? [], as: digest)
         case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
         case .offerFiles(let archives, let isForManagers):
@@ -146,18 +146,18 @@ package struct PlanExecutor {
         case .place(let orders, let scope):
             guard try submitOrders(orders, in: scope) else { return .outdated(orders.map(\.name)) }
         case .placeHost(let name, let duty, let labels, let scope):
-            try hosts(of: scope).changeHost(name) { ($0.duty, $0.labels) = (duty, labels) }
+            try hosts(of: scope).changeHostSettings(name) { ($0.duty, $0.labels) = (duty, labels) }
         case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
         case .acceptVolumes(let name, let scope, let notice):
             let hosts: DomainHosts = try hosts(of: scope)
-            if let group = try hosts.group(of: name) { try VolumeRecovery.accept(group, hosts) }
-            Notices.send(Table.sanitized(notice) + "\n")
+            if let group = try hosts.volumeGroup(of: name) { try VolumeRecovery.accept(group, hosts) }
+            UserNotices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
-            try hosts(of: scope).waitUntilEnded(names)
+            try hosts(of: scope).waitUntilInstancesExit(names)
             try GatewayWait(hosts: try hosts(of: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
-            if scope == .domain, let host = try hosts(of: scope).silentHosts(running: name).first {
+            if scope == .domain, let host = try hosts(of: scope).unresponsiveHosts(running: name).first {
                 outcomes.addFailure(
                     name,
                     "may still run on \(host), which doesn't answer; it ends once that host is reachable",
@@ -195,7 +195,7 @@ package struct PlanExecutor {
     }
 
     private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {
-        guard let reason = try hosts(of: scope).wait(for: need) else { return }
+        guard let reason = try hosts(of: scope).waitForDependency(need) else { return }
         outcomes.addFailure(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",
             fix: "see mesh logs \(need.workload)")
@@ -219,7 +219,7 @@ package struct PlanExecutor {
                 isForManagers
                 ? "the applied files haven't reached \(failure); that host will fetch them later"
                 : "the project's files haven't reached \(failure)"
-            Notices.send(Table.sanitized("warning: \(warning)") + "\n")
+            UserNotices.send(Table.sanitized("warning: \(warning)") + "\n")
         }
     }
 
@@ -234,8 +234,11 @@ package struct PlanExecutor {
             case .replaced: break
             case .fallback(let subject): entry.fallback = subject
             case .unchanged:
-                if case .order(let bytes) = try hosts.ask(.formerOrder(order.name)) { entry.former = bytes }
-            case .earlier(let subject, let time): entry.former = hosts.key?.order(subject, after: time)
+                if case .order(let bytes) = try hosts.sendToRunner(.formerOrder(order.name)) {
+                    entry.former = bytes
+                }
+            case .earlier(let subject, let time):
+                entry.former = hosts.key?.signedOrder(for: subject, after: time)
             }
             return entry
         }
@@ -246,10 +249,10 @@ package struct PlanExecutor {
         let hosts: DomainHosts = try hosts(of: state.scope)
         processes = try processes ?? hosts.runner.runningProcesses()
         let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
-        var outcome: DomainHosts.Outcome = try wait.waitForOutcome()
+        var outcome: DomainHosts.DeploymentOutcome = try wait.waitForOutcome()
         var refused: Set<String> = []
         while case .failed = outcome, !state.movable.isEmpty,
-            let home = try hosts.acceptedOrder(.order(state.name))?.spec?.placement.home,
+            let home = try hosts.fetchAcceptedOrder(.order(state.name))?.spec?.placement.home,
             refused.insert(home).inserted
         {
             let move: ChangePlan = try preview(.rehome(state.name, movable: state.movable, refused: refused))
@@ -271,15 +274,15 @@ extension PlanRefusal {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
         case .noHome(let reason, let spec): reason.commandError(for: spec)
         case .blockedEdits(let edits, let bind, let mount):
-            EditAdvice(bind, mount, here: ImageHost.ownName(paths) ?? "").error(of: edits)
+            EditAdvice(bind, mount, here: ImageServerWorkload.localHostName(paths) ?? "").error(of: edits)
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",
-                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
         case .noOperatorKey(let subject):
             CommandError(
                 "this host has no operator key for \(subject); nothing was changed",
-                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
         }
     }
 }

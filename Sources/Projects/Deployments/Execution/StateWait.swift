@@ -25,8 +25,8 @@ struct StateWait {
         self.formerProcesses = formerProcesses
     }
 
-    func waitForOutcome() throws(CommandError) -> DomainHosts.Outcome {
-        let outcome: DomainHosts.Outcome = try hosts.waitUntilPlaced(
+    func waitForOutcome() throws(CommandError) -> DomainHosts.DeploymentOutcome {
+        let outcome: DomainHosts.DeploymentOutcome = try hosts.waitUntilPlaced(
             name, version: state.version, isChange: state.isChange, awaitsHealth: state.awaitsHealth,
             awaitsOnlyLaunch: state.exitRule == .ignored, deadline: deadline)
         guard state.exitRule == .fails, case .runs(let instances) = outcome,
@@ -37,7 +37,7 @@ struct StateWait {
             fix: "make a service depend on its completion, or omit --wait")
     }
 
-    func report(_ outcome: DomainHosts.Outcome, _ outcomes: inout WorkloadOutcomes) throws {
+    func report(_ outcome: DomainHosts.DeploymentOutcome, _ outcomes: inout WorkloadOutcomes) throws {
         switch state.reason {
         case .linked: return
         case .restarted: outcomes.add(name, try verifyStarted(outcome), hosts)
@@ -49,26 +49,30 @@ struct StateWait {
         }
     }
 
-    private func verifyStarted(_ outcome: DomainHosts.Outcome) throws -> DomainHosts.Outcome {
+    private func verifyStarted(_ outcome: DomainHosts.DeploymentOutcome) throws
+        -> DomainHosts.DeploymentOutcome
+    {
         guard case .runs(let instances) = outcome else { return outcome }
         // Check for a failed exit, because a scheduled workload is reported as ready even if the requested run has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
         {
-            return .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps and the workload's output")
+            return .failed(
+                try hosts.failureDescription(of: ended), fix: "see mesh ps and the workload's output")
         }
-        guard let spec = try hosts.acceptedOrder(.order(name))?.spec else { return outcome }
+        guard let spec = try hosts.fetchAcceptedOrder(.order(name))?.spec else { return outcome }
         return try GatewayWait(hosts: hosts).waitForPorts(of: spec) ?? outcome
     }
 
     private func report(
-        _ outcome: DomainHosts.Outcome, _ change: SpecChange, isSame: Bool, _ outcomes: inout WorkloadOutcomes
+        _ outcome: DomainHosts.DeploymentOutcome, _ change: SpecChange, isSame: Bool,
+        _ outcomes: inout WorkloadOutcomes
     ) throws {
-        guard let order = try hosts.acceptedOrder(.order(name)), let spec = order.spec else {
+        guard let order = try hosts.fetchAcceptedOrder(.order(name)), let spec = order.spec else {
             return outcomes.add(name, outcome, hosts)
         }
         guard case .runs(let instances) = outcome else {
-            let waits: PendingWorkload? =
-                spec.placement.home.isEmpty ? nil : try PendingWorkload.all(hosts, of: name).first
+            let waits: WaitingWorkload? =
+                spec.placement.home.isEmpty ? nil : try WaitingWorkload.all(hosts, of: name).first
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(name, outcome, hosts) }
             return outcomes.addFailure(
                 name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))

@@ -30,7 +30,7 @@ package struct WorkloadOutcomes {
     /// Records a successful outcome. mesh's internal workloads are skipped, because they serve other workloads and are reported
     /// only if they fail.
     package mutating func add(_ workload: WorkloadName, _ outcome: OutcomeText, on hosts: [String] = []) {
-        guard !workload.isHidden(besides: intruders) else { return }
+        guard !workload.isHiddenFromListings(except: intruders) else { return }
         lines.append("\(workload): \(Table.sanitized(outcome.text))\n")
         members.append(
             .object([
@@ -40,7 +40,7 @@ package struct WorkloadOutcomes {
     }
 
     package mutating func add(
-        _ workload: WorkloadName, _ outcome: DomainHosts.Outcome, _ hosts: DomainHosts,
+        _ workload: WorkloadName, _ outcome: DomainHosts.DeploymentOutcome, _ hosts: DomainHosts,
         after change: OutcomeText? = nil
     ) {
         switch outcome {

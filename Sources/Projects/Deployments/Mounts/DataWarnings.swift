@@ -109,7 +109,7 @@ package struct DataWarnings {
     }
 
     private static func diskUsage(in root: String, until deadline: Int) -> Int {
-        var (rest, bytes): ([String], Int) = ([FilePath.resolved(root)], 0)
+        var (rest, bytes): ([String], Int) = ([FilePath.resolvingSymlinks(root)], 0)
         var linked: Set<ino_t> = []
         while let path = rest.popLast(), MonotonicTime.millisecondsExcludingSuspend() < deadline {
             var status = stat()

@@ -12,7 +12,7 @@ extension AppliedMounts {
         guard !all.isEmpty else { return "" }
         var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
         for (workload, mount) in all {
-            table.add([
+            table.addRow([
                 workload.description, mount.target, source(of: mount),
                 roleDescription(of: mount, data[workload] ?? VolumeDataSettings()),
             ])

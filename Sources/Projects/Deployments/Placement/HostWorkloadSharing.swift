@@ -17,7 +17,7 @@ package enum HostWorkloadSharing {
             guard let domain = try DomainHosts(runner, begins: true, hasPendingInvites: true) else {
                 return []
             }
-            return (RunnerBootUnit().enable().map { ["note: \($0)"] } ?? [])
+            return (RunnerBootUnit().enableAtBoot().map { ["note: \($0)"] } ?? [])
                 + share(with: domain, directories)
         } catch {
             return ["note: this host will not participate in its domain until the next mesh apply: \(error)"]

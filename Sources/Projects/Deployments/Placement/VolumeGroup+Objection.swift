@@ -6,7 +6,7 @@ import Placement
 
 extension VolumeGroup {
     package func ineligibilityReason(to status: HostStatus, _ hosts: DomainHosts) throws -> String {
-        if try !HostDuty.isAlive(status.host, hosts) { return "the host is not responding" }
+        if try !HostStatusLookup.isAlive(status.host, hosts) { return "the host is not responding" }
         if !isSupported(by: status) { return "the host's mesh release cannot move volumes" }
         return meetsConditions(status)
             ? "it is \(status.duty.rawValue)" : "the service's hosts: setting excludes it"

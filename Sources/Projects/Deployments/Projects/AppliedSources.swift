@@ -125,7 +125,7 @@ package struct AppliedSources {
                 // Give this apply a later timestamp than the previous one, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
                 source = AppliedFilesArchive(
-                    digest: digest, host: ImageHost.ownName(paths) ?? "",
+                    digest: digest, host: ImageServerWorkload.localHostName(paths) ?? "",
                     time: max(now, standing.map { $0.time + .milliseconds(1) } ?? now))
             }
         } catch {

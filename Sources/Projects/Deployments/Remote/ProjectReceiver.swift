@@ -49,13 +49,13 @@ package final class ProjectReceiver {
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
             throw CommandError("this user has no home directory", fix: "create a home directory for the user")
         }
-        top = "\(FilePath.resolved(home))/mesh-projects/\(project.name)"
+        top = "\(FilePath.resolvingSymlinks(home))/mesh-projects/\(project.name)"
         coming = top + "/coming"
         try Directory.createWithParents(top, parentMode: 0o700)
         // The descriptor is never closed, so that the lock is held until this process exits.
         let lock: Int32 = open(top, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         if flock(lock, LOCK_EX | LOCK_NB) != 0 {
-            Notices.send("mesh: waiting for another command on \(project.name) to finish\n")
+            UserNotices.send("mesh: waiting for another command on \(project.name) to finish\n")
             flock(lock, LOCK_EX)
         }
         _ = try? removeTree(coming)
@@ -152,7 +152,7 @@ package final class ProjectReceiver {
     /// applied from `top`.
     package func installEdits(_ paths: MeshPaths) throws {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
-            return Notices.send(
+            return UserNotices.send(
                 "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
         }
         try install(seeding: [], sparing: spared, keepsOwnEdits: true)
@@ -181,7 +181,7 @@ package final class ProjectReceiver {
             for form in forms {
                 let same = SecretCommand(
                     command.words.map(form), in: moved(command.directory), for: moved(command.subject))
-                SecretSources.cacheOutput(output, of: same)
+                SecretCommandRunner.cacheOutput(output, of: same)
             }
         }
     }
@@ -246,7 +246,7 @@ package final class ProjectReceiver {
         // Check that a path resolves inside the project, because a service may have replaced a directory of its writable bind
         // mount with a symbolic link.
         func isInside(_ path: String) -> Bool {
-            FilePath.resolved(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
+            FilePath.resolvingSymlinks(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
         }
         for path in changed + binds {
             let location: String = "\(top)/\(path)"
@@ -301,12 +301,12 @@ package final class ProjectReceiver {
         // Change the owners under a temporary name next to the destination, because an unprivileged user can rename another
         // user's directory only within its parent.
         let draft: String = bind + ".mesh-seed"
-        _ = try UserNamespaceRun.removeTrees(["\(top)/\(draft)"])
+        _ = try UserNamespaceCommands.removeTrees(["\(top)/\(draft)"])
         try move(bind, to: draft)
         for (owner, entries) in Dictionary(grouping: foreign, by: \.owner) {
             let places: [String] = entries.map { "\(top)/\(draft)\($0.path.dropFirst(bind.count))" }
             for start in stride(from: 0, to: places.count, by: 100) {
-                let run: ToolRun = try UserNamespaceRun.run(
+                let run: ExternalToolRun = try UserNamespaceCommands.run(
                     ["chown", "-h", owner, "--"] + places[start...].prefix(100))
                 guard run.hasSucceeded else {
                     throw CommandError(

@@ -65,9 +65,9 @@ package struct ProjectSender {
         for case .output(let command) in services.flatMap({
             $0.files.map(\.content) + ($0.build.map { Array($0.secrets.values) } ?? [])
         }) {
-            _ = try SecretSources.output(of: command)
+            _ = try SecretCommandRunner.output(of: command)
         }
-        project.secrets = SecretSources.all
+        project.secrets = SecretCommandRunner.all
     }
 
     /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.
@@ -79,7 +79,7 @@ package struct ProjectSender {
     /// Rewrites a resolved path to start with `project.origin`. This is needed because `project.origin` may be a symbolic link,
     /// while non-compose files are identified by their real paths.
     private func unresolvedPath(_ path: String) -> String {
-        let real: String = FilePath.resolved(project.origin)
+        let real: String = FilePath.resolvingSymlinks(project.origin)
         return real != project.origin && path.isWithin(path: real)
             ? project.origin + path.dropFirst(real.count) : path
     }

@@ -18,7 +18,7 @@ package enum ExposedSecrets {
         // If the host has an operator key, assume that it could read all workloads, because the key may cover more names than the
         // host may run.
         let names: [IdentityPattern] =
-            host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
+            host.keyIDs.isEmpty ? KnownHosts.savedHostsOrEmpty(paths)[host.name]?.names ?? [] : []
         let earlier = HostsNeedingPlainTextOrders(
             (try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
         var hasOthers = false

@@ -31,8 +31,8 @@ package enum OrderEncryptionChecks {
                         + "orders of \(names)",
                 fix: fix)
         }
-        let nodes: [String] = KnownHosts.saved(paths).values.filter { host in
-            let isKnown = !host.names.isEmpty || host.name == ImageHost.ownName(paths)
+        let nodes: [String] = KnownHosts.savedHostsOrEmpty(paths).values.filter { host in
+            let isKnown = !host.names.isEmpty || host.name == ImageServerWorkload.localHostName(paths)
             return isKnown && !host.readsSealedOrders && earlier.names[host.name] == nil
                 && all.contains { $0.hostStatus.host == host.name }
         }.map(\.name)
@@ -53,7 +53,7 @@ package enum OrderEncryptionChecks {
         let all = try domain.allHosts()
         let earlier = HostsNeedingPlainTextOrders(all, paths)
         let plain = names.filter(earlier.mustWritePlainTextOrders)
-        let guests: [String] = KnownHosts.saved(paths).values.filter { host in
+        let guests: [String] = KnownHosts.savedHostsOrEmpty(paths).values.filter { host in
             !host.names.isEmpty && plain.contains { name in !host.names.contains { $0.matches(name) } }
         }.map(\.name)
         guard !guests.isEmpty else { return nil }
@@ -66,7 +66,7 @@ package enum OrderEncryptionChecks {
 extension HostsNeedingPlainTextOrders {
     init(_ all: [DomainHosts.Host], _ paths: MeshPaths) {
         self.init(
-            all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.saved(paths),
-            own: ImageHost.ownName(paths) ?? "")
+            all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.savedHostsOrEmpty(paths),
+            own: ImageServerWorkload.localHostName(paths) ?? "")
     }
 }

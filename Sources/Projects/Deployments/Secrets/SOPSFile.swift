@@ -46,18 +46,18 @@ package struct SOPSFile {
     /// pipe is never read for this check.
     static func decryptionCommand(of path: String) -> SecretCommand? {
         guard (FileStatus(path)?.size ?? 0) > 0 else { return nil }
-        return (try? FileContent.read(path, atMost: 2 * SecretSources.bytesMaximum))
+        return (try? FileContent.read(path, atMost: 2 * SecretCommandRunner.bytesMaximum))
             .flatMap { SOPSFile($0, at: path) }?.decryptionCommand()
     }
 
     /// Returns a file's bytes, decrypted if the file is SOPS-encrypted.
     package static func decryptIfNeeded(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path) else { return bytes }
-        let plain = try SecretSources.output(of: file.decryptionCommand())
+        let plain = try SecretCommandRunner.output(of: file.decryptionCommand())
         let open = Set(String(decoding: bytes, as: UTF8.self).lines.map { $0.drop { $0 == " " } })
         for line in String(decoding: plain, as: UTF8.self).lines.map({ $0.drop { $0 == " " } })
         where !open.contains(line) {
-            SecretSources.registerForMasking(valueIn: line)
+            SecretCommandRunner.registerForMasking(valueIn: line)
         }
         return plain
     }
@@ -66,20 +66,21 @@ package struct SOPSFile {
     private func literalVariables() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
-        for line in String(decoding: try SecretSources.output(of: decryptionCommand()), as: UTF8.self).split(
-            separator: "\n")
+        for line in String(decoding: try SecretCommandRunner.output(of: decryptionCommand()), as: UTF8.self)
+            .split(
+                separator: "\n")
         {
             guard !line.hasPrefix("#"), let end = line.firstIndex(of: "=") else { continue }
             let name = String(line[..<end])
             let value = String(line[line.index(after: end)...].replacing("\\n", with: "\n"))
-            SecretSources.registerForMasking(value)
+            SecretCommandRunner.registerForMasking(value)
             text += DotEnv.line(name, value)
             if (try? DotEnv.read(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
                 changed.append(name)
             }
         }
         if !changed.isEmpty {
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized(
                     "note: \(path): the values of \(changed.joined(separator: ", ")) are used literally, "
                         + "as in sops exec-env;"
@@ -100,7 +101,7 @@ package struct SOPSFile {
             "\(path) isn't a mapping of names to strings", fix: "write NAME: value", exitCode: 2)
         guard
             case .object(let members)? = JSON(
-                parsing: try SecretSources.output(of: file.decryptionCommand(to: .json)))
+                parsing: try SecretCommandRunner.output(of: file.decryptionCommand(to: .json)))
         else { throw wrong }
         var text = ""
         for member in members {
@@ -110,7 +111,7 @@ package struct SOPSFile {
             case .null: value = ""
             case .text, .bool, .number: value = member.value.text ?? member.value.description
             }
-            SecretSources.registerForMasking(value)
+            SecretCommandRunner.registerForMasking(value)
             text += DotEnv.line(member.key, value)
         }
         return Array(text.utf8)

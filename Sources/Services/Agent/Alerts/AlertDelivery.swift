@@ -37,7 +37,7 @@ package enum AlertDelivery {
     }
 
     package static func send(_ message: AlertMessage, isTest: Bool = false) throws(Failure) {
-        guard let curl = ProgramSearch.find("curl", directory: "/", searchPath: "") else {
+        guard let curl = ProgramSearch.findExecutable("curl", directory: "/", searchPath: "") else {
             throw Failure(kind: .noCurl)
         }
         let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
@@ -52,8 +52,10 @@ package enum AlertDelivery {
             "--write-out", "%{response_code} %{size_upload} %header{retry-after}", "--config",
             file.path,
         ]
-        let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(request.body.utf8), to: $0) }
-        guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
+        let input = ExternalToolRun.Pipe(STDIN_FILENO) {
+            _ = FileBytes.write(Array(request.body.utf8), to: $0)
+        }
+        guard let run = try? ExternalToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
         let code = run.status >> 8 & 0xFF
         let figures: [Int?] =
             String(decoding: run.output, as: UTF8.self).split(separator: " ").map { Int($0) } + [

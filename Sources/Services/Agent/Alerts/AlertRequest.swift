@@ -93,7 +93,7 @@ struct AlertRequest {
     }
 
     private func json(_ message: AlertMessage) -> JSON {
-        message.incident.trouble.json.adding([
+        message.incident.trouble.json.addingMembers([
             "id": .text(message.incident.id), "state": .text(message.isEnd ? "resolved" : "firing"),
             "title": .text(title),
             "text": .text(text), "since": .text(message.incident.since.rfc3339),

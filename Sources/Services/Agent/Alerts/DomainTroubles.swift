@@ -26,7 +26,7 @@ struct DomainTroubles {
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {
-            troubles += try PendingWorkload.all(domain).map {
+            troubles += try WaitingWorkload.all(domain).map {
                 AlertCondition(
                     .waiting, "\($0.workload)", on: "",
                     "not running on any host; see mesh ps for the reason and the fix")
@@ -46,6 +46,7 @@ struct DomainTroubles {
                     unmet == .takeover ? .takeover : .copy, "\(line.workload)", on: "",
                     "not protected as configured against the loss of \(own.host); see mesh check"))
         }
-        StoredAlerts.write(troubles, to: domain.runner.paths.domainTroublesFile, domain.runner.paths)
+        StoredAlerts.writeConditions(
+            troubles, to: domain.runner.paths.domainTroublesFile, domain.runner.paths)
     }
 }

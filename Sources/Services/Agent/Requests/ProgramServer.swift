@@ -15,10 +15,10 @@ final class ProgramServer {
     private let terminal: PseudoTerminal?
     private var process: pid_t = 0
     private var input: Int32 = -1
-    private var outputs: [(descriptor: Int32, frame: ProgramFrame)] = []
+    private var outputs: [(descriptor: Int32, frame: RemoteExecFrameType)] = []
     /// The input chunks that aren't yet written to the program. An empty chunk means end of file.
     private var waiting: [ArraySlice<UInt8>] = []
-    /// Detects the program's first read if its input is only offered (`InputOffer`); nil after that read.
+    /// Detects the program's first read if its input is only offered (`PeekedStandardInput`); nil after that read.
     private var watch: FirstReadDetector?
     private var written: Int = 0
     /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.
@@ -34,7 +34,9 @@ final class ProgramServer {
         let isOfWorkload =
             try InstanceName(instance).workload == workload
             || query.kind == .exec
-                && Instance.named(instance, in: server.paths).allSatisfy { $0.workload == workload }
+                && Instance.instances(matching: instance, in: server.paths).allSatisfy {
+                    $0.workload == workload
+                }
         guard workload.contains("/"), server.isAuthorized(workload), isOfWorkload else {
             throw server.unauthorizedError(of: workload)
         }
@@ -84,7 +86,7 @@ final class ProgramServer {
             input = terminal.own
             outputs = [(terminal.own, .output)]
         } else {
-            let pipes = try (0..<3).map { _ in try ProgramStreams.pipe(owner: geteuid()) }
+            let pipes = try (0..<3).map { _ in try ProgramStreams.makePipe(owner: geteuid()) }
             streams = [pipes[0].0, pipes[1].1, pipes[2].1]
             input = pipes[0].1
             if query.details["offered"].bool == true { watch = FirstReadDetector(input) }
@@ -141,10 +143,10 @@ final class ProgramServer {
         let status = ChildProcess.wait(for: process)
         for index in outputs.indices { while try forwardOutput(index) {} }
         try reportRead()
-        try server.send(ProgramFrame.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
+        try server.send(RemoteExecFrameType.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Drain the remaining input, which would otherwise reset the connection before the peer has read the exit status.
         server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
-        while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
+        while (try? server.link.receive(atMost: 2 * RemoteExecFrameType.inputBytes)) != nil {}
         _exit(0)
     }
 
@@ -154,7 +156,9 @@ final class ProgramServer {
             Poll.Source.input)
         polled.append(Poll.Source.output(waiting.isEmpty && (watch == nil || written == 0) ? -1 : input))
         Poll.wait(for: &polled, milliseconds: 1_000)
-        if polled[1].isReady { try handleFrame(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
+        if polled[1].isReady {
+            try handleFrame(try server.link.receive(atMost: 2 * RemoteExecFrameType.inputBytes))
+        }
         try writePendingInput()
         try reportRead()
         for index in outputs.indices where polled[2 + index].isReady { try forwardOutput(index) }
@@ -162,20 +166,20 @@ final class ProgramServer {
     }
 
     private func reportRead() throws {
-        guard watch?.detectRead(of: written) == true else { return }
+        guard watch?.detectRead(bytesWritten: written) == true else { return }
         watch = nil
-        try server.send([ProgramFrame.read.rawValue])
+        try server.send([RemoteExecFrameType.read.rawValue])
     }
 
     private func handleFrame(_ message: [UInt8]) throws {
         guard case .bytes(let frame) = try HostMessage(canonical: message),
-            waiting.count <= ProgramFrame.window
+            waiting.count <= RemoteExecFrameType.window
         else {
             throw HostMessage.unexpected
         }
-        let first = ProgramFrame.number(0, in: frame)
-        let second = ProgramFrame.number(1, in: frame)
-        switch frame.first.flatMap(ProgramFrame.init) {
+        let first = RemoteExecFrameType.payloadNumber(at: 0, in: frame)
+        let second = RemoteExecFrameType.payloadNumber(at: 1, in: frame)
+        switch frame.first.flatMap(RemoteExecFrameType.init) {
         case .input?: waiting.append(frame.dropFirst())
         case .signal?: kill(process, Int32(first))
         case .size?: terminal?.resize(to: winsize(ws_row: first, ws_col: second, ws_xpixel: 0, ws_ypixel: 0))
@@ -198,7 +202,7 @@ final class ProgramServer {
             waiting[0] = bytes.dropFirst(count)
             guard waiting[0].isEmpty else { return }
             waiting.removeFirst()
-            try server.send([ProgramFrame.taken.rawValue])
+            try server.send([RemoteExecFrameType.taken.rawValue])
         }
     }
 
@@ -208,7 +212,7 @@ final class ProgramServer {
         var buffer = [UInt8](repeating: 0, count: 56 << 10)
         let count = read(outputs[index].descriptor, &buffer, buffer.count)
         if count == 0 || count < 0 && errno != EAGAIN && errno != EINTR { outputs[index].descriptor = -1 }
-        if count > 0 { try server.send(outputs[index].frame.with(buffer[..<count])) }
+        if count > 0 { try server.send(outputs[index].frame.encodeFrame(payload: buffer[..<count])) }
         return count > 0
     }
 }

@@ -25,7 +25,7 @@ final class QueryServer {
         guard !link.peer.operates.isEmpty else { throw unauthorizedError() }
         // Disable the timeout, because the peer may be blocked by a pager. If the peer is lost, the sidecar resets the connection.
         link.stream.setTimeout(seconds: 0)
-        link.stopWatchingPeer()
+        link.disablePeerLivenessCheck()
         let reports = HostReports(paths: paths, covers: isAuthorized)
         switch query.kind {
         case .flows, .endedFlows, .refusals, .edges, .status, .ends, .processes:
@@ -54,7 +54,7 @@ final class QueryServer {
                     ContainerLayerData.onThisHost(paths).filter { isAuthorized($0.workload) }.map(\.json)
                 ).bytes)
         case .discard: try discard(try DataDiscardRequest(query))
-        case .runs: try send(try RunRecords(paths).answer(query, covers: isAuthorized).bytes)
+        case .runs: try send(try OneOffRunRecords(paths).handleQuery(query, mayOperate: isAuthorized).bytes)
         case .upgrade: try upgrade(query)
         }
         try link.send(.done)
@@ -92,7 +92,7 @@ final class QueryServer {
     func verifyOperatorKey() throws {
         guard MonotonicTime.millisecondsExcludingSuspend() - checkedAt >= 1_000 else { return }
         let before = link.peer.operates
-        try link.checkPeer(paths)
+        try link.verifyPeerCertificates(paths)
         guard link.peer.operates == before else { throw unauthorizedError() }
         checkedAt = MonotonicTime.millisecondsExcludingSuspend()
     }

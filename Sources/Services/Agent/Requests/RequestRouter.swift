@@ -77,7 +77,8 @@ package final class RequestRouter {
         case .log(let volume, let hasLineages):
             try StoredPostgresLog.receive(volume, hasLineages: hasLineages, over: link, paths)
         case .key(let volume):
-            return try BackupKey.answer(to: link.peer, for: volumes.hosts.group(withVolume: volume), paths)
+            return try BackupKey.answer(
+                to: link.peer, for: volumes.hosts.volumeGroup(withVolume: volume), paths)
         case .repository(let volume, let id):
             try HostedRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)

@@ -27,7 +27,7 @@ final class VolumeRequests {
     private var resumptions: [[UInt8]] = []
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
             throw CommandError("the host is not connected to the other hosts yet", fix: "try again")
         }
         self.link = link
@@ -58,10 +58,10 @@ final class VolumeRequests {
         hosts.runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + Self.orderTimeoutMilliseconds
         ) {
-            found = try? hosts.group(withVolume: volume)
+            found = try? hosts.volumeGroup(withVolume: volume)
             return found.map(isExpected) ?? false
         }
-        return try found ?? hosts.group(withVolume: volume)
+        return try found ?? hosts.volumeGroup(withVolume: volume)
     }
 
     /// Returns the group that uses `volume`, after verifying that the peer may operate it or is this host.
@@ -139,12 +139,12 @@ final class VolumeRequests {
                 fix: "add a host with the same architecture")
         }
         let records = VolumeRecords(paths: paths)
-        if records.copies(of: record.volumes).isEmpty {
+        if records.copyRecords(containing: record.volumes).isEmpty {
             fetchPrerequisites(of: record)
             // Validate again, because the volume's home host may have changed during a long fetch.
             _ = try validatedRecord(offered)
         }
-        if let newer = records.copies(of: record.volumes).first(where: {
+        if let newer = records.copyRecords(containing: record.volumes).first(where: {
             CopyRules.verdict(on: record, over: $0) == .refuse
         }) {
             throw CommandError(
@@ -162,10 +162,11 @@ final class VolumeRequests {
             try copy.receive(record, digest, over: link)
         }
         // Retire the superseded copies from the time when the service had a different set of volumes.
-        for older in records.copies(of: record.volumes) where older.volumes != record.volumes {
+        for older in records.copyRecords(containing: record.volumes) where older.volumes != record.volumes {
             guard
                 CopyRules.isSuperseded(
-                    older, by: record, among: records.copies(of: older.volumes), try hosts.groups())
+                    older, by: record, among: records.copyRecords(containing: older.volumes),
+                    try hosts.volumeGroups())
             else { continue }
             try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAside(
                 after: record.lineages, of: peer.host, keeping: try departedVolumes(of: older))
@@ -174,7 +175,8 @@ final class VolumeRequests {
 
     private func departedVolumes(of copy: VolumeRecord) throws -> [String] {
         CopyRules.unmountedVolumes(
-            of: copy, among: VolumeRecords(paths: paths).copies(of: copy.volumes), try hosts.volumeView())
+            of: copy, among: VolumeRecords(paths: paths).copyRecords(containing: copy.volumes),
+            try hosts.volumeView())
     }
 
     /// Fetches the images and project files that may exist only on the volume's home host. Users who see a listed copy expect the
@@ -206,7 +208,8 @@ final class VolumeRequests {
         for member in group.members {
             let described = member.spec.paths.filter { !$0.hasPrefix("/") }
             let failure =
-                described.isEmpty ? "" : DeviceCatalog(paths.deviceDirectories).edits(of: described).failure
+                described.isEmpty
+                ? "" : CDIDeviceCatalog(paths.deviceDirectories).containerEdits(forDevices: described).failure
             guard failure.isEmpty else {
                 throw CommandError(failure, fix: "\(member.spec.workload) needs this device")
             }
@@ -224,7 +227,7 @@ final class VolumeRequests {
     func adoptCopy(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
         try requireInvitedToRun(group)
         let records = VolumeRecords(paths: paths)
-        guard let record = records.copies(of: group.volumes).first, record.time >= time else {
+        guard let record = records.copyRecords(containing: group.volumes).first, record.time >= time else {
             let lineages = LineageRecords(paths: paths)
             // Succeed if these volumes were already adopted with another group of the lost home host that shared the same copy.
             if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
@@ -242,7 +245,8 @@ final class VolumeRequests {
         // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
         // services that have just left this group.
         let wanted: [String] =
-            isLoss ? try hosts.groups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
+            isLoss
+            ? try hosts.volumeGroups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
         try StoredVolumeCopy(of: record.volumes, paths).adopt(
             record, only: wanted.filter(record.volumes.contains),
             keeping: isLoss ? try departedVolumes(of: record) : [],
@@ -275,7 +279,7 @@ final class VolumeRequests {
         return paths.map { FileStatus($0) == nil ? 0 : 1 }
     }
 
-    func accept(_ group: VolumeGroup, _ acceptance: HostMessage.Acceptance) throws {
+    func accept(_ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope) throws {
         try requireInvitedToRun(group)
         try VolumeExaminer(group, paths).accept(acceptance)
     }
@@ -285,8 +289,8 @@ final class VolumeRequests {
     /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
     func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
         let peer: HostPeer = link.peer
-        let home = (try? hosts.group(withVolume: volume))?.home
-        for record in VolumeRecords(paths: paths).copies(of: [volume]) {
+        let home = (try? hosts.volumeGroup(withVolume: volume))?.home
+        for record in VolumeRecords(paths: paths).copyRecords(containing: [volume]) {
             guard
                 peer.mayOperate(record.workloads)
                     || peer.mayRun(record.workloads) && peer.host == home ?? record.source

@@ -25,7 +25,9 @@ package struct DebianPackage: Equatable {
     }
 
     init(file: String) throws(CommandError) {
-        let run: ToolRun = try Self.run(["dpkg-deb", "--show", "--showformat=" + Self.format, "--", file])
+        let run: ExternalToolRun = try Self.run([
+            "dpkg-deb", "--show", "--showformat=" + Self.format, "--", file,
+        ])
         guard run.hasSucceeded, let read = DebianPackage(fields: run.outputLines) else {
             throw CommandError(
                 "cannot read \(file): \(run.lastFailure)", fix: "specify mesh's Debian package")
@@ -75,8 +77,8 @@ package struct DebianPackage: Equatable {
         say("installed \(missing.joined(separator: ", ")), which the package needs")
     }
 
-    private func satisfy(_ options: [String]) throws(CommandError) -> ToolRun {
-        let run: ToolRun = try Self.run(
+    private func satisfy(_ options: [String]) throws(CommandError) -> ExternalToolRun {
+        let run: ExternalToolRun = try Self.run(
             ["apt-get", "satisfy", "--quiet", "--yes", "--no-remove", "--no-install-recommends"] + options
                 + ["--", dependencies])
         guard !run.hasSucceeded else { return run }
@@ -95,7 +97,9 @@ package struct DebianPackage: Equatable {
     static func install(_ file: String, say: (String) -> Void) throws(CommandError) {
         let lock: Int32 = try lock(say: say)
         defer { close(lock) }
-        let run: ToolRun = try run(["DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file])
+        let run: ExternalToolRun = try run([
+            "DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file,
+        ])
         guard run.hasSucceeded else {
             let said: String = run.errorOutput.split(separator: "\n").prefix(3).joined(separator: " ")
             throw CommandError("dpkg failed: \(said)", fix: "see /var/log/dpkg.log on that host")
@@ -122,7 +126,7 @@ package struct DebianPackage: Equatable {
         let tree: String = file + ".tree"
         _ = try? removeTree(tree)
         defer { _ = try? removeTree(tree) }
-        let run: ToolRun = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
+        let run: ExternalToolRun = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot save the installed package as \(file): \(run.lastFailure)",
@@ -150,15 +154,15 @@ package struct DebianPackage: Equatable {
     /// Runs a command through env(1).
     ///
     /// - Parameter words: the command, which may begin with `NAME=value` variables.
-    private static func run(_ words: [String]) throws(CommandError) -> ToolRun {
+    private static func run(_ words: [String]) throws(CommandError) -> ExternalToolRun {
         // dpkg refuses to work without root's directories on the PATH.
         let searchPath: String = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
-        return try ToolRun.run(
+        return try ExternalToolRun.run(
             ["env", "PATH=\(searchPath):/usr/sbin:/sbin", "DEBIAN_FRONTEND=noninteractive"] + words)
     }
 }
 
-extension ToolRun {
+extension ExternalToolRun {
     fileprivate var outputLines: [String] {
         output.split(separator: 10, omittingEmptySubsequences: false).map {
             String(decoding: $0, as: UTF8.self)

@@ -56,7 +56,7 @@ package final class HostUpgrade {
     }
 
     private func report(_ json: JSON) {
-        try? StandardOutput.write(json.adding(["id": .text(request.id)]).bytes + [10])
+        try? StandardOutput.write(json.addingMembers(["id": .text(request.id)]).bytes + [10])
     }
 
     private func reportProgress(_ line: String) { report(.object(["line": .text(line)])) }
@@ -252,14 +252,15 @@ package final class HostUpgrade {
 
     private func restart(_ daemon: Controller.Daemon) throws {
         let file: ReleaseFile = HostUpgrade.file(of: daemon)
-        let isLinked = daemon == .node && (try? RunningNode(directories).status().neighbours > 0) == true
+        let isLinked =
+            daemon == .node && (try? RunningNodeClient(directories).status().neighbours > 0) == true
         if let process = installation.process(of: file), !Installation.terminate(process) {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
         // Wait for the daemon to reconnect. New sidecars need the node to find their callees, and the next host's upgrade needs
         // this host's heartbeat.
-        if isLinked { _ = try RunningNode(directories).waitForNeighbour(within: 30) }
+        if isLinked { _ = try RunningNodeClient(directories).waitForNeighbour(within: 30) }
         if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
         reportProgress("\(file.rawValue) has restarted")
     }
@@ -277,7 +278,7 @@ package final class HostUpgrade {
             }
         }
         if daemon == .node {
-            _ = try RunningNode(directories)
+            _ = try RunningNodeClient(directories)
         } else {
             _ = try RunnerClient.connectOrStart(directories).listInstances()
         }

@@ -61,7 +61,7 @@ struct Installation {
 
     /// Returns the directory of a process's executable, or nil if this user may not see it.
     static func directory(of process: pid_t) -> String? {
-        ProgramSearch.directory(ofLink: "/proc/\(process)/exe")
+        ProgramSearch.targetDirectory(ofSymlink: "/proc/\(process)/exe")
     }
 
     func isOutdated(_ process: pid_t, _ file: ReleaseFile) -> Bool {
@@ -120,12 +120,13 @@ struct Installation {
             try Instance.all(in: paths)
         }
         let domain = DomainHosts.connectIfRunning(paths)
-        let own = ImageHost.ownName(paths)
+        let own = ImageServerWorkload.localHostName(paths)
         let others = ((try? domain?.allHosts()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
         let elsewhere = Set(
             others.flatMap { $0.hostStatus.assignments.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
-        for instance in instances where instance.workload != HostSocket.caller && !instance.isDraining {
+        for instance in instances
+        where instance.workload != HostAgentSocketProvider.caller && !instance.isDraining {
             let name = "\(instance.workload) (\(instance.label))"
             guard let process = instance.report["sidecar_pid"].integer.flatMap(pid_t.init(exactly:)),
                 let home = Installation.directory(of: process)
@@ -139,7 +140,7 @@ struct Installation {
             if home != directory {
                 survey.notes.append(
                     "\(name) is skipped: it runs from \(home); run mesh upgrade from that installation")
-            } else if HostSocket.isHelperWorkload(instance.workload)
+            } else if HostAgentSocketProvider.isHelperWorkload(instance.workload)
                 || instance.workload == WorkloadName.domainStore.description
             {
                 survey.needsNewRunner = true

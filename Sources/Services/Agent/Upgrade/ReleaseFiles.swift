@@ -32,7 +32,7 @@ package enum ReleaseFile: String, CaseIterable {
         let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
         guard file >= 0 else { throw writeError(in: directory) }
         defer { close(file) }
-        var (hash, count) = (FileHash(), 0)
+        var (hash, count) = (FileSHA256Hasher(), 0)
         do {
             while case let piece = try next(), !piece.isEmpty {
                 count += piece.count
@@ -121,7 +121,7 @@ package final class OpenReleaseFile {
         }
     }
 
-    package var digest: String { FileHash.hexDigest(descriptor) }
+    package var digest: String { FileSHA256Hasher.hexDigest(descriptor) }
 }
 
 /// Hashes each file once, however many processes run it.
@@ -156,7 +156,7 @@ package struct ReleaseSource {
         let directory = "\(paths.upgradeDirectory)/unpacked-\(getpid())"
         try KeyFiles.makeDirectory(directory)
         defer { _ = try? removeTree(directory) }
-        let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, directory])
+        let unpacked = try? ExternalToolRun.run(["dpkg-deb", "--extract", "--", path, directory])
         guard unpacked?.hasSucceeded == true else {
             throw CommandError(
                 "cannot unpack \(path): \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
@@ -196,7 +196,7 @@ extension MeshPaths {
     var formerReleaseDirectory: String { upgradeDirectory + "/former" }
 }
 
-extension ToolRun {
+extension ExternalToolRun {
     var lastFailure: String {
         errorOutput.split(separator: "\n").last.map(String.init) ?? "failed with wait status \(status)"
     }

@@ -62,7 +62,7 @@ package enum EdgesReport {
             "LAST",
         ])
         for edge in edges {
-            rows.add([
+            rows.addRow([
                 Edge.name(edge.source), Edge.name(edge.destination), edge.service, "\(edge.flows)",
                 "\(edge.open)", HumanReadable.bytes(edge.bytesToCallee),
                 HumanReadable.bytes(edge.bytesToCaller),

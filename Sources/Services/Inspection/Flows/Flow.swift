@@ -47,7 +47,7 @@ package struct Flow {
 
     /// Returns the record with the reporting workload and instance added.
     func json(toldBy workload: String, _ instance: String) -> JSON {
-        json.adding(["workload": .text(workload), "instance": .text(instance)])
+        json.addingMembers(["workload": .text(workload), "instance": .text(instance)])
     }
 
     /// Returns the newest `count` records, oldest first.
@@ -95,7 +95,7 @@ package struct FlowTable {
             [flow.endpointName("src"), flow.refusedTarget ?? "\(flow.endpointName("dst")):\(flow.service)"]
             + amounts
             + [cells[8], String(flow.id.prefix(8))]
-        table.add(
+        table.addRow(
             isEnded
                 ? [time(cells[0]), cells[1]] + row + [cells[10]]
                 : row + [ends.count > 1 ? "both ends" : ends.first ?? "-"])

@@ -82,7 +82,7 @@ package struct HistoryReport {
                 let known = Set(all.compactMap { $0.entry.name.split(separator: "/").last.map(String.init) })
                 throw CommandError(
                     "no history for \"\(name)\"",
-                    fix: Spelling.nearest(to: name, among: known.sorted()).map { "did you mean \($0)?" }
+                    fix: Spelling.closestMatch(to: name, in: known.sorted()).map { "did you mean \($0)?" }
                         ?? "history covers only workloads started with mesh apply; run mesh"
                         + " history without a name")
             }
@@ -102,7 +102,7 @@ package struct HistoryReport {
             let name =
                 entry.name.isEmpty
                 ? "-" : entry.name + (entry.instance > 0 ? ".\(Int(entry.instance) + 1)" : "")
-            table.add([entry.time.shortText, event.host, name, entry.kind, event.text])
+            table.addRow([entry.time.shortText, event.host, name, entry.kind, event.text])
         }
         return table.text
     }

@@ -33,7 +33,7 @@ package struct StoredHistory {
                 "cannot read the history in \(paths.historyDirectory): \(errorText(errno))",
                 fix: "run this command as the user who runs mesh")
         }
-        let own = ImageHost.name(paths)
+        let own = ImageServerWorkload.name(paths)
         read(paths.ownHistoryDirectory, of: own, nil)
         let hosts =
             isWhole
@@ -66,10 +66,10 @@ package struct StoredHistory {
     }
 }
 
-extension ImageHost {
+extension ImageServerWorkload {
     /// Returns this host's name in its domain, or else the machine's name.
     package static func name(_ paths: MeshPaths) -> String {
-        ownName(paths) ?? WorkloadName.dnsLabel(fromHostName: HostUsage.machineName)
+        localHostName(paths) ?? WorkloadName.dnsLabel(fromHostName: HostUsage.machineName)
     }
 }
 

@@ -21,7 +21,7 @@ package struct HostsReport {
     package var table: String {
         var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE", "RUNS"])
         for host in hosts {
-            table.add([
+            table.addRow([
                 host.name + (host.isOwn ? " (this one)" : ""),
                 host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
                 WallTime.rfc3339(seconds: Int(host.firstSeen.seconds)),

@@ -17,7 +17,7 @@ final class DomainLogs {
     private(set) var view: DomainView
     private let selection: LogSelection
     private let own: HostLogs?
-    private let calls: HostCalls?
+    private let calls: ConcurrentHostQueries?
     private var streams: [LogStream] = []
     private(set) var origins: [LogOrigin] = []
     private var printer: OutputPrinter
@@ -157,7 +157,7 @@ final class DomainLogs {
     private func receive(from hosts: [String], milliseconds: Int32) {
         guard let calls else { return }
         for host in Set(hosts).subtracting(calls.hostsWithOpenCalls) { stream(of: host).isBehind = false }
-        for (host, event) in calls.events(of: hosts, milliseconds: milliseconds) {
+        for (host, event) in calls.pollEvents(from: hosts, milliseconds: milliseconds) {
             let stream = stream(of: host)
             switch event {
             case .bytes(let bytes):

@@ -37,7 +37,7 @@ struct FollowContinuation {
         let domain = try DomainHosts(runner)
         let told =
             try domain?.allHosts().flatMap { $0.hostStatus.details.instances ?? [] }.map {
-                $0.managedWorkload(at: KeyFiles.now())
+                $0.managedWorkload(at: KeyFiles.nowInWholeSeconds())
             }
             ?? []
         let rows = Dictionary(grouping: try runner.listInstances() + told, by: \.workload)

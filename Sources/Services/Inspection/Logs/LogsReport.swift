@@ -68,7 +68,7 @@ package struct LogsReport {
         if let workload = view.workloads(called: name).first, program == nil {
             return CommandError("no logs for \(workload) on the queried hosts", fix: "see mesh ps")
         }
-        if let guests = GuestInstance.named(name, in: view.paths).runsInGuestError() {
+        if let guests = GuestInstance.instances(matching: name, in: view.paths).runsInGuestError() {
             return CommandError(
                 guests.what, fix: "read its containers' output with docker logs or kubectl logs")
         }
@@ -111,8 +111,8 @@ package struct LogsReport {
                 "\(name) has no log: its output goes to the terminal or process that started it",
                 fix: "start it without a terminal and with --log 10mb, or log: 10mb in its config file")
         }
-        let near = Spelling.nearest(
-            to: name, among: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
+        let near = Spelling.closestMatch(
+            to: name, in: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
         throw CommandError(
             "no logs for \"\(name)\"",
             fix: near.map { "did you mean \($0)?" }

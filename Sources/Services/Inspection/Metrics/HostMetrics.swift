@@ -41,7 +41,7 @@ package struct HostMetrics {
         reading.parseMemoryStats(meminfo: usage.memory, pressure: usage.stalls)
         func number(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
         return .object([
-            "host": .text(ImageHost.name(paths)), "processors": .number(HostUsage.processors),
+            "host": .text(ImageServerWorkload.name(paths)), "processors": .number(HostUsage.processors),
             "load_milli": .number(Int(HostUsage.load * 1_000)), "memory_bytes": number(reading.memoryTotal),
             "memory_available_bytes": number(reading.memoryAvailable), "disk_bytes": number(usage.diskTotal),
             "disk_free_bytes": number(usage.diskFree),
@@ -85,7 +85,7 @@ package struct HostMetrics {
                     "mesh_host_up", "Whether a host is reachable from this host.", host.isAlive ? 1 : 0,
                     ["host": host.hostStatus.host])
             }
-            for work in (try? PendingWorkload.all(hosts)) ?? [] {
+            for work in (try? WaitingWorkload.all(hosts)) ?? [] {
                 text.add(
                     "mesh_workload_waiting", "A workload that isn't running on any reachable host.", 1,
                     ["workload": "\(work.workload)"])

@@ -162,11 +162,12 @@ package enum ClosedPorts {
         _ hosts: Set<String>, about own: [Published], _ others: [String: [Published]], _ view: DomainView?,
         _ paths: MeshPaths
     ) -> [String: JSON] {
-        guard !hosts.isEmpty, view?.domain?.key != nil, let calls = try? HostCalls(hosts.sorted(), paths)
+        guard !hosts.isEmpty, view?.domain?.key != nil,
+            let calls = try? ConcurrentHostQueries(hosts.sorted(), paths)
         else {
             return [:]
         }
-        return calls.answers { host in
+        return calls.queryAllHosts { host in
             let details = JSON.object([
                 "probe": .list(own.map { .text(spelling(of: $0)) }),
                 "explain": .list(others[host, default: []].map { .text(spelling(of: $0)) }),

@@ -97,11 +97,11 @@ struct HostFirewall {
 
     private static func output(of name: String, _ arguments: [String] = []) -> [UInt8]? {
         guard
-            let program = ProgramSearch.find(
+            let program = ProgramSearch.findExecutable(
                 name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
         else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
-        let run: ToolRun? = try? ToolRun.run(
+        let run: ExternalToolRun? = try? ExternalToolRun.run(
             [program] + arguments, hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         return run?.hasSucceeded == true ? run?.output : nil
     }

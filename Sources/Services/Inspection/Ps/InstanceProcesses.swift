@@ -87,7 +87,7 @@ private struct ListedProcess {
     }
 
     /// Whether the process runs an executable other than `mesh-launch`. Distinguishes an image's `init` from the launcher's.
-    var hasOwnExecutable: Bool { !FilePath.resolved("/proc/\(id)/exe").hasSuffix("/mesh-launch") }
+    var hasOwnExecutable: Bool { !FilePath.resolvingSymlinks("/proc/\(id)/exe").hasSuffix("/mesh-launch") }
 
     var command: String {
         let words: [ArraySlice<UInt8>] = (FileBytes.read("/proc/\(id)/cmdline") ?? []).split(separator: 0)

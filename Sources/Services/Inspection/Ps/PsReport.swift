@@ -32,22 +32,23 @@ package enum PsReport {
         }
         runner.enableResponseCache()
         let domain = (try? DomainHosts(runner)) ?? nil
-        let waiting: [PendingWorkload] =
-            ((try? PendingWorkload.blockedOnHomeHost(DomainHosts(own: runner))) ?? [])
-            + (domain.flatMap { try? PendingWorkload.all($0) } ?? [])
+        let waiting: [WaitingWorkload] =
+            ((try? WaitingWorkload.blockedOnHomeHost(DomainHosts(own: runner))) ?? [])
+            + (domain.flatMap { try? WaitingWorkload.all($0) } ?? [])
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainView(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.hasProblem) ? 1 : 0
         func programs(_ row: PsRow) -> [ProgramStatus] {
-            row.kept.process == 0 ? [] : Instance.programs(ofLauncher: row.kept.process, in: runner.paths)
+            row.kept.process == 0
+                ? [] : Instance.programStatuses(ofLauncher: row.kept.process, in: runner.paths)
         }
         let specs: [WorkloadName: WorkloadSpec] =
             isJSON || showsPorts ? StoredOrders.specs(in: runner.paths) : [:]
         let entrances: [WorkloadName: ExternalEndpoints] = specs.mapValues(ExternalEndpoints.init)
         guard !isJSON else {
             let members = rows.map {
-                $0.addingHostState(PsReport.json($0.kept, waits: $0.waits, programs($0))).adding([
+                $0.addingHostState(PsReport.json($0.kept, waits: $0.waits, programs($0))).addingMembers([
                     "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
                     "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
                 ])
@@ -68,11 +69,11 @@ package enum PsReport {
             if hasPorts {
                 host.append(entrances[kept.workload].flatMap { $0.text.isEmpty ? nil : $0.text } ?? "-")
             }
-            table.add(
+            table.addRow(
                 [kept.slot.description] + row.stateAndDuration + ["\(kept.restarts)"] + host + [
                     PsReport.truncated(kept.lastEnd), kept.source,
                 ])
-            for program in programs(row) { table.add(PsReport.row(program, host: host.map { _ in "" })) }
+            for program in programs(row) { table.addRow(PsReport.row(program, host: host.map { _ in "" })) }
         }
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
         let troubles = (scales + list.setbacks + rows.compactMap(\.problemDescription)).map {

@@ -29,7 +29,7 @@ package struct PsRow {
             $1
         }
         let now = WallTime.current()
-        let intruders = ReservedNamespace.userWorkloads(among: files)
+        let intruders = ReservedNamespace.userWorkloads(in: files)
         let told = others.flatMap { other in
             instances(of: other.hostStatus, intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
@@ -65,7 +65,7 @@ package struct PsRow {
         let slots = Set(told.map(\.slot))
         return told
             + status.assignments.filter {
-                !slots.contains($0.key) && !$0.key.workload.isHidden(besides: intruders)
+                !slots.contains($0.key) && !$0.key.workload.isHiddenFromListings(except: intruders)
             }.map { slot, claim in
                 let state: ManagedWorkload.State =
                     claim.standing == .completed ? .ended : claim.standing == .ending ? .ending : .running
@@ -83,7 +83,7 @@ package struct PsRow {
         host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0
     }
 
-    /// Whether the instance is waiting or unhealthy. False on unreachable hosts, whose instances `PendingWorkload` evaluates.
+    /// Whether the instance is waiting or unhealthy. False on unreachable hosts, whose instances `WaitingWorkload` evaluates.
     var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {
@@ -109,6 +109,7 @@ package struct PsRow {
     }
 
     func addingHostState(_ json: JSON) -> JSON {
-        (isLost ? json.adding(["state": .text("unknown"), "ready": .bool(false)]) : json).taggedWithHost(host)
+        (isLost ? json.addingMembers(["state": .text("unknown"), "ready": .bool(false)]) : json)
+            .taggedWithHost(host)
     }
 }

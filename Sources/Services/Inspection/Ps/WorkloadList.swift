@@ -26,14 +26,14 @@ struct WorkloadList {
         }
         // Hide mesh's internal workloads unless they are in the `waiting` state, which indicates a problem.
         let intruders = ReservedNamespace.userWorkloads(among: works)
-        rows = rows.filter { !$0.workload.isHidden(besides: intruders) || $0.state == .waiting }
+        rows = rows.filter { !$0.workload.isHiddenFromListings(except: intruders) || $0.state == .waiting }
             .sorted { $0.slot < $1.slot }
     }
 
     private mutating func add(_ list: PlacedWorkloadList, of hosts: DomainHosts) throws(CommandError) {
         let view = try hosts.placerSnapshot()
         setbacks += view.setbacks.map { host, setback in
-            "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
+            "\(setback.workload) \(setback.message(on: hosts.scope == .host ? nil : host))"
         }
         let here = Dictionary(
             grouping: rows.filter { $0.isPlaced == (hosts.scope == .domain) }, by: \.workload)
@@ -43,14 +43,14 @@ struct WorkloadList {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // List unassigned instances only for the local scope, because `PendingWorkload` reports those of the domain.
+            // List unassigned instances only for the local scope, because `WaitingWorkload` reports those of the domain.
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }
             let waiting = missing + known.filter { isStartOrUpdatePending($0, view) }.map(\.slot)
             guard !waiting.isEmpty else { continue }
             if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
-                let text = try hosts.wording(of: try hosts.resolved(waitReason))
+                let text = try hosts.waitDescription(for: try hosts.resolvingUnknownDependency(waitReason))
                 for slot in waiting { waits[slot] = text }
             } else if let answer = view.placementReports(for: work.workload).first(where: {
                 $0.host == list.host

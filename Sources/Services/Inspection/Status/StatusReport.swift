@@ -7,7 +7,8 @@ package enum StatusReport {
         .list(
             instances.map { instance in
                 let program = ProgramMetrics(instance, host)
-                return program.isKnown ? instance.asJSON.adding(["program": program.json]) : instance.asJSON
+                return program.isKnown
+                    ? instance.asJSON.addingMembers(["program": program.json]) : instance.asJSON
             })
     }
 
@@ -43,7 +44,7 @@ package enum StatusReport {
                 let declared: String? = ["http", "grpc"].first { report[$0].list.contains(.text(port)) }
                 return declared.map { "\(port.prefix { $0 != "/" })/\($0)" } ?? port
             }.joined(separator: ",")
-            table.add(
+            table.addRow(
                 [
                     instance.workload, report["version"].text ?? "-", instance.label, instance.state,
                     report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
@@ -58,28 +59,28 @@ package enum StatusReport {
     private static func detailsText(_ instance: Instance, _ program: ProgramMetrics) -> String {
         let report = instance.report
         var facts = Table(["", ""])
-        facts.add(["identity", report["identity"].text ?? "-"])
-        facts.add(["instance", instance.id])
-        facts.add(["incarnation", report["incarnation"].integer.map(String.init) ?? "-"])
+        facts.addRow(["identity", report["identity"].text ?? "-"])
+        facts.addRow(["instance", instance.id])
+        facts.addRow(["incarnation", report["incarnation"].integer.map(String.init) ?? "-"])
         let processes = ["launcher", "sidecar", "workload"].compactMap { name in
             report["\(name)_pid"].integer.map { "\(name) \($0)" }
         }
-        facts.add(["processes", processes.joined(separator: ", ")])
-        for fact in program.statusRows { facts.add(fact) }
-        facts.add(["certificate until", report["certificate"]["not_after"].text ?? "-"])
+        facts.addRow(["processes", processes.joined(separator: ", ")])
+        for fact in program.statusRows { facts.addRow(fact) }
+        facts.addRow(["certificate until", report["certificate"]["not_after"].text ?? "-"])
         let head = report["policy_head"]
         let epochs = [
             head["epoch"].integer.map { "epoch \($0)" }, head["hash"].text.map { String($0.prefix(16)) },
             report["decision_epoch"].integer.map { "decision epoch \($0)" },
         ]
-        facts.add(["policy", epochs.compactMap { $0 }.joined(separator: ", ")])
-        if let state = instance.policyState { facts.add(["", state]) }
+        facts.addRow(["policy", epochs.compactMap { $0 }.joined(separator: ", ")])
+        if let state = instance.policyState { facts.addRow(["", state]) }
         if let address = report["address"].text {
-            facts.add(["address", "\(address), reachable only from mesh workloads"])
+            facts.addRow(["address", "\(address), reachable only from mesh workloads"])
         }
         let egress = report["egress"].list.compactMap(\.text)
-        if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
-        facts.add(["directory", instance.directory])
+        if !egress.isEmpty { facts.addRow(["may go out to", egress.joined(separator: ", ")]) }
+        facts.addRow(["directory", instance.directory])
         // The facts table has no titles, so its header is just a newline.
         return facts.text + publishedPortsTable(report["published"].list) + channelsTable(report)
             + callsTable(report["calls"].list) + calleeInstancesTable(report["calls"].list)
@@ -96,7 +97,7 @@ package enum StatusReport {
             let callee = entry["workload"].text.map { $0 + ":" } ?? ""
             let why =
                 entry["errno"].integer.map { errorText(Int32(clamping: $0)) } ?? entry["rule"].text ?? "?"
-            table.add([
+            table.addRow([
                 "\(address):\(entry["port"].integer ?? 0)/\(name)", "\(callee)\(entry["to"].integer ?? 0)",
                 from.isEmpty ? "any client that reaches this host" : from,
                 entry["open"].bool == true ? "open" : "closed: \(why)",
@@ -112,7 +113,7 @@ package enum StatusReport {
         var table = Table(["CHANNELS", ">MESSAGES", ">MISSED", ">DENIED"])
         for (end, entries) in ends {
             for entry in entries {
-                table.add([
+                table.addRow([
                     "\(end) \(entry["workload"].text ?? "?")", "\(entry["messages"].integer ?? 0)",
                     "\(entry["missed"].integer ?? 0)", "\(entry["denied"].integer ?? 0)",
                 ])
@@ -128,7 +129,7 @@ package enum StatusReport {
             let verdicts = call["verdicts"].list.map { verdict in
                 "\(verdict["port"].integer ?? 0)/\(verdict["protocol"].text ?? "?") \(verdict["verdict"].text ?? "?")"
             }
-            table.add([
+            table.addRow([
                 call["target"].text ?? "?", call["state"].text ?? "-",
                 verdicts.isEmpty ? "-" : verdicts.joined(separator: ", "),
             ])
@@ -145,7 +146,7 @@ package enum StatusReport {
             let known = call["instances"].list
             let all = known.reduce(0) { $0 + ($1["taken"].integer ?? 0) }
             for one in known {
-                table.add([
+                table.addRow([
                     String((one["instance"].text ?? "?").prefix(8)), call["target"].text ?? "?",
                     one["version"].text ?? "-", one["host"].text ?? "-", one["zone"].text ?? "-",
                     one["near"].text ?? "-",
@@ -164,7 +165,7 @@ package enum StatusReport {
         guard !peers.isEmpty else { return "" }
         var table = Table(["PEER", "STATE", "ENDPOINT", ">FLOWS", "PATH"])
         for peer in peers {
-            table.add([
+            table.addRow([
                 peer["identity"].text ?? "?", peer["state"].text ?? "-", peer["endpoint"].text ?? "-",
                 peer["flows"].integer.map(String.init) ?? "-",
                 (peer["path"].text ?? "-") + (peer["obstacle"].text.map { ", since \($0)" } ?? ""),

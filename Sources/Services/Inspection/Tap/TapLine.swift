@@ -41,6 +41,6 @@ package struct TapLine {
     }
 
     package func json(toldBy workload: String, instance: String) -> String {
-        "\(record.adding(["workload": .text(workload), "instance": .text(instance)]))\n"
+        "\(record.addingMembers(["workload": .text(workload), "instance": .text(instance)]))\n"
     }
 }

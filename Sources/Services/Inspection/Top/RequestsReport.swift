@@ -54,7 +54,7 @@ package enum RequestsReport {
                 row[key].integer.map { TopWatch.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
             }
             let host: [String] = ownHost.map { [row["host"].text ?? $0] } ?? []
-            table.add(names + [TopWatch.formatOneDecimal(rate)] + counts + latencies + host)
+            table.addRow(names + [TopWatch.formatOneDecimal(rate)] + counts + latencies + host)
         }
         return "\n" + table.text
     }

@@ -39,12 +39,12 @@ package struct TraceReport {
             let end = any.record[key]
             let version = end["version"].text.flatMap { $0.isEmpty ? nil : ", version \($0)" } ?? ""
             let identity = end["identity"].text.flatMap { $0.isEmpty ? nil : $0 } ?? "outside the mesh"
-            facts.add([title, identity + version])
+            facts.addRow([title, identity + version])
         }
         for side in FlowTrace.Side.allCases {
             guard let entry = trace.latestEntry(side) else { continue }
             func address(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
-            facts.add([
+            facts.addRow([
                 side.rawValue,
                 "\(entry.workload) (\(entry.instance.prefix(8))) saw \(address("src")) -> \(address("dst")), "
                     + "\(entry.record["verdict"].text ?? "?") by \(entry.record["rule"].text ?? "?")",
@@ -57,7 +57,7 @@ package struct TraceReport {
     private var timeline: String {
         var table = Table(["TIME", "END", "EVENT", ">SENT", ">RECEIVED", ">AGE", "REASON"])
         for entry in trace.entries {
-            table.add([
+            table.addRow([
                 entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.sentText),
                 HumanReadable.bytes(entry.received),
                 HumanReadable.duration(milliseconds: entry.record["duration_ms"].integer),
@@ -87,7 +87,7 @@ package struct TraceReport {
 
     package var json: JSON {
         let timeline = trace.entries.map { entry in
-            entry.record.adding([
+            entry.record.addingMembers([
                 "end": .text(entry.side.rawValue), "workload": .text(entry.workload),
                 "instance": .text(entry.instance), "live": .bool(entry.isLive),
             ])

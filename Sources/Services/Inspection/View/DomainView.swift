@@ -66,7 +66,7 @@ package struct DomainView {
                     + known.filter { $0.hostStatus.host != own }.flatMap(\.hostStatus.details.own))
         }
         guard let host = options.host?.lowercased() else { return }
-        includesOwn = host == ImageHost.ownName(paths)
+        includesOwn = host == ImageServerWorkload.localHostName(paths)
         let names = known.map(\.hostStatus.host).sorted()
         guard includesOwn || names.contains(host) else {
             throw CommandError(
@@ -94,7 +94,7 @@ package struct DomainView {
         guard !others.isEmpty else { return }
         guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayOperate) else {
             let subject = workloads.first.map { " for \($0)" } ?? ""
-            let advice = OperatingHosts.advice(paths, or: "mesh trust operator-key")
+            let advice = OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key")
             if !includesOwn { exitCode = 1 }
             return addWarning("cannot query other hosts: this host has no operator key\(subject); \(advice)")
         }
@@ -148,7 +148,7 @@ package struct DomainView {
         guard let calls = try startRemoteQuery(query) else { return [] }
         var reports: [(host: String, report: JSON)] = []
         while !calls.hostsWithOpenCalls.isEmpty {
-            for (host, event) in calls.events(of: calls.hostsWithOpenCalls) {
+            for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls) {
                 if case .failed(let failure) = event { recordFailure(host, failure) }
                 if case .bytes(let bytes) = event { reports.append((host, JSON(parsing: bytes) ?? .null)) }
             }
@@ -160,13 +160,13 @@ package struct DomainView {
     ///
     /// - Parameter lasts: whether the query is long-running. If so, unreachable hosts are included, so that they can be queried
     ///   once they return.
-    package func startRemoteQuery(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
+    package func startRemoteQuery(_ query: HostQuery, lasts: Bool = false) throws -> ConcurrentHostQueries? {
         if lasts { domain?.runner.disconnect() }
         let silent = known.filter {
             lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
         }.map(\.hostStatus.host)
         guard !(hosts + silent).isEmpty else { return nil }
-        let calls = try HostCalls(hosts + silent, paths)
+        let calls = try ConcurrentHostQueries(hosts + silent, paths)
         for host in hosts { calls.start(query, at: host) }
         return calls
     }

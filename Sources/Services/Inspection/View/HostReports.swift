@@ -45,7 +45,7 @@ package struct HostReports {
 
     /// Returns whether to report `workload`. The internal workloads that transport queries are hidden unless requested by name.
     package func isShown(_ workload: String, named: Bool) -> Bool {
-        covers(workload) && (named || !HostSocket.isHelperWorkload(workload))
+        covers(workload) && (named || !HostAgentSocketProvider.isHelperWorkload(workload))
     }
 
     private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
@@ -98,7 +98,7 @@ package struct HostReports {
         for (_, flow) in Flow.live(of: try instances(nil)) {
             flow.json.bytes.withUnsafeBytes { table.add($0, isLive: true) }
         }
-        return table.report.adding(["unread": .list(unread.map(JSON.text))])
+        return table.report.addingMembers(["unread": .list(unread.map(JSON.text))])
     }
 
     // MARK: Refusals

@@ -10,26 +10,28 @@ import Workloads
 struct PlacementExplanation {
     private let name: WorkloadName
     private let opinions: [DomainHosts.HostExplanation]
-    private let waiting: [PendingWorkload]
+    private let waiting: [WaitingWorkload]
     private var takeover: TakeoverReport?
     /// A description of the last takeover (automatic failover).
     private var lastTakeover: String?
 
     /// Returns nil if this host's runner isn't running in a domain, or `text` doesn't identify exactly one of the domain's workloads.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
-        guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.workload(called: text)
+        guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.resolveWorkloadName(text)
         else {
             return nil
         }
         self.name = name
         opinions = try hosts.hostExplanations(of: name)
-        waiting = try PendingWorkload.all(hosts, of: name)
-        guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }) else {
+        waiting = try WaitingWorkload.all(hosts, of: name)
+        guard let group = try hosts.volumeGroups().first(where: { $0.workloads.contains(name.description) })
+        else {
             return
         }
         takeover = try TakeoverReport(group, hosts)
         let home = try hosts.allHosts().first { $0.hostStatus.host == group.home }?.hostStatus
-        lastTakeover = home?.details.volumeRecord(of: group.volumes[0])?.takeover?.wording(on: group.home)
+        lastTakeover = home?.details.volumeRecord(of: group.volumes[0])?.takeover?.takeoverDescription(
+            on: group.home)
     }
 
     var text: String {

@@ -95,8 +95,9 @@ package struct ReportedRefusal {
             "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
             "tried": .text(attemptedDestination), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
-        ]).adding(record.json["request"] == .null ? [:] : ["request": record.json["request"]]).taggedWithHost(
-            host)
+        ]).addingMembers(record.json["request"] == .null ? [:] : ["request": record.json["request"]])
+            .taggedWithHost(
+                host)
     }
 }
 

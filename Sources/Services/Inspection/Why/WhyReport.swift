@@ -18,7 +18,7 @@ package struct WhyReport {
     package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
         self.workload = workload
         placed = try workload.flatMap { try PlacementExplanation($0, paths) }
-        guests = workload.map { GuestInstance.named($0, in: paths) } ?? []
+        guests = workload.map { GuestInstance.instances(matching: $0, in: paths) } ?? []
         view = try DomainView(hosts, paths, about: workload) {
             HostReports(paths: paths).knowsWorkload(workload ?? "")
         }

@@ -49,7 +49,8 @@ struct ACMEAccount {
             let options: [String] = [
                 "--disable", "--silent", "--show-error", "--max-time", "30", "--proto", "=https",
             ]
-            let run = try ToolRun.run(["curl"] + options + (roots.map { ["--cacert", $0] } ?? []) + words)
+            let run = try ExternalToolRun.run(
+                ["curl"] + options + (roots.map { ["--cacert", $0] } ?? []) + words)
             guard run.hasSucceeded else {
                 throw CommandError(
                     "the certificate authority is not responding "

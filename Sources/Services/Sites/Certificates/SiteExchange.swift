@@ -40,7 +40,7 @@ package struct SiteExchange {
             throw CommandError("mesh-runner isn't running", fix: "try again")
         }
         let routes = try SitePlan.currentRoutes(runner).routes
-        let both = [peer, HostPeer.local(paths) ?? peer]
+        let both = [peer, HostPeer.localHost(paths) ?? peer]
         store = try SiteStore(paths)
         plan = SitePlan(routes)
         self.peer = peer

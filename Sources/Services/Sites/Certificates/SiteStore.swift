@@ -93,7 +93,7 @@ package final class SiteStore {
         let now = WallTime.current().milliseconds
         let stamped = made.map { record in
             var record = record
-            record.host = ImageHost.ownName(paths) ?? ""
+            record.host = ImageServerWorkload.localHostName(paths) ?? ""
             record.time = Int(now / 1_000)
             let rivals = [record.kind, .certificate, .attempt].compactMap { self[$0, record.name]?.rank }
             // Randomize the last digits, so that two hosts are unlikely to generate the same rank.

@@ -13,7 +13,7 @@ package enum SiteTool: String {
     /// The program's path, or nil if it isn't installed. `MESH_CADDY` and `MESH_LEGO` select other builds.
     var path: String? {
         let named = getenv("MESH_" + rawValue.uppercased()).map { String(cString: $0) }
-        return ProgramSearch.find(named ?? rawValue, directory: "/", searchPath: "")
+        return ProgramSearch.findExecutable(named ?? rawValue, directory: "/", searchPath: "")
     }
 
     var notInstalledError: CommandError {
@@ -24,7 +24,7 @@ package enum SiteTool: String {
     @discardableResult
     package static func openSSL(_ words: [String]) throws -> String {
         guard let path = openssl.path else { throw openssl.notInstalledError }
-        let run = try ToolRun.run([path] + words)
+        let run = try ExternalToolRun.run([path] + words)
         guard run.hasSucceeded else {
             throw CommandError(
                 "openssl \(words[0]) failed: \(run.errorOutput.split(separator: "\n").first ?? "")",

@@ -105,9 +105,10 @@ struct CaddyConfiguration {
                 "Location": .texts(["https://{http.request.host}\(port){http.request.uri}"])
             ])
             return .route(
-                .object(["host": .texts(names)]), [JSON.response(308).adding(["headers": location])])
+                .object(["host": .texts(names)]), [JSON.response(308).addingMembers(["headers": location])])
         }
-        return server(at: port, routes, own.filter(\.isPlainHTTP)).adding(["protocols": .texts(["h1"])])
+        return server(at: port, routes, own.filter(\.isPlainHTTP)).addingMembers(["protocols": .texts(["h1"])]
+        )
     }
 
     private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
@@ -116,7 +117,7 @@ struct CaddyConfiguration {
             CaddyRoute($0, keepsStreams: keepsStreams).json(for: $1)
         }
         func secure(first: [JSON], _ protocols: [String]) -> JSON {
-            server(at: port, first + routes, own).adding([
+            server(at: port, first + routes, own).addingMembers([
                 "tls_connection_policies": .list([.object([:])]), "protocols": .texts(protocols),
             ])
         }
@@ -134,7 +135,9 @@ struct CaddyConfiguration {
         return [
             ("https-\(port)", secure(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"]))
         ]
-            + datagrams.map { ("quic-\(port)-\($0)", quic.adding(["listen": .texts(["\($0):\(inner)"])])) }
+            + datagrams.map {
+                ("quic-\(port)-\($0)", quic.addingMembers(["listen": .texts(["\($0):\(inner)"])]))
+            }
     }
 
     /// - Parameter served: the routes that the server serves. Requests for sites that require a password or a login are logged.
@@ -151,7 +154,7 @@ struct CaddyConfiguration {
         let open =
             guarded.contains { $0.hasPrefix("*") }
             ? [] : Set(served.flatMap(\.site.names)).subtracting(guarded)
-        return server.adding(["logs": .object(["skip_hosts": .texts(open.sorted())])])
+        return server.addingMembers(["logs": .object(["skip_hosts": .texts(open.sorted())])])
     }
 
     /// Sorts routes for first-match routing: exact names before wildcards, and longer paths before shorter ones. The sort is stable.
@@ -173,11 +176,11 @@ extension JSON {
     /// Builds a Caddy route.
     static func route(_ match: JSON?, _ handlers: [JSON]) -> JSON {
         let route = JSON.object(["handle": .list(handlers)])
-        return match.map { route.adding(["match": .list([$0])]) } ?? route
+        return match.map { route.addingMembers(["match": .list([$0])]) } ?? route
     }
 
     static func handler(_ name: String, _ members: KeyValuePairs<String, JSON>) -> JSON {
-        JSON.object(members).adding(["handler": .text(name)])
+        JSON.object(members).addingMembers(["handler": .text(name)])
     }
 
     static func response(_ status: Int, body: String = "") -> JSON {

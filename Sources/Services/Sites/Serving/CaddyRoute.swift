@@ -25,9 +25,10 @@ struct CaddyRoute {
         var matches: [JSON] = [host]
         if !site.path.isEmpty || site.isExact {
             let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
-            matches = [host.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])]
+            matches = [host.addingMembers(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])]
             if site.hasAccessControl {
-                matches.append(host.adding(["path_regexp": .object(["pattern": .text(servletPattern)])]))
+                matches.append(
+                    host.addingMembers(["path_regexp": .object(["pattern": .text(servletPattern)])]))
             }
         }
         let steps: [JSON] =
@@ -37,7 +38,7 @@ struct CaddyRoute {
             site.deniesAllClients
             ? .response(403, body: "This address is closed, since its guard can't be followed.\n")
             : .handler("subroute", ["routes": .list(steps)])
-        return JSON.route(nil, [handler]).adding(["match": .list(matches)])
+        return JSON.route(nil, [handler]).addingMembers(["match": .list(matches)])
     }
 
     /// A regular expression for the paths that a servlet container would treat as this site's. Such a container drops `;a=b` from
@@ -84,14 +85,15 @@ struct CaddyRoute {
                         "dial": .text("\(call.target.name).\(call.target.namespace).mesh.:\(call.port ?? 80)")
                     ])
                 ]),
-                "transport": versions.isEmpty ? transport : transport.adding(["versions": .texts(versions)]),
+                "transport": versions.isEmpty
+                    ? transport : transport.addingMembers(["versions": .texts(versions)]),
                 // Caddy retries a request that has already reached the program only if it is a GET.
                 "load_balancing": .object([
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
                 ]),
             ])
         // Keeping streams across reloads is safe, because `SiteController` closes those of clients that have lost their permission.
-        return keepsStreams ? proxy.adding(["stream_close_delay": .text("720h")]) : proxy
+        return keepsStreams ? proxy.addingMembers(["stream_close_delay": .text("720h")]) : proxy
     }
 
     private var prefixStrippingRoutes: [JSON] {
@@ -163,7 +165,7 @@ struct CaddyRoute {
                 "{http.request.scheme}://{http.request.hostport}{http.request.orig_uri}"
             ])
         ])
-        let start = proxy(to: call, keepsAlive: false).adding([
+        let start = proxy(to: call, keepsAlive: false).addingMembers([
             "rewrite": .object(["method": .text("GET"), "uri": .text("/oauth2/start?")]),
             "headers": .object(["request": .object(["set": back])]),
         ])
@@ -173,7 +175,7 @@ struct CaddyRoute {
                 "routes": .list([.route(nil, handlers)]),
             ])
         }
-        let question = proxy(to: call, keepsAlive: true).adding([
+        let question = proxy(to: call, keepsAlive: true).addingMembers([
             "rewrite": .object([
                 "method": .text("GET"),
                 "uri": .text("/oauth2/auth?" + (addresses.isEmpty ? "" : "allowed_emails=\(addresses)")),

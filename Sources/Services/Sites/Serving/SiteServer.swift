@@ -70,7 +70,7 @@ struct SiteServer {
         isStarting = false
         problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.notInstalledError : nil
         guard plan.isWanted, ports.contains(where: { $0.protocol == .tcp }) else {
-            if standing != nil { _ = try runner.ask(.forget(.sites)) }
+            if standing != nil { _ = try runner.sendRequest(.forget(.sites)) }
             unlink(configFile)
             loaded = nil
             startingSince = nil
@@ -93,7 +93,7 @@ struct SiteServer {
             if needsStart || standing?.compiled != spec.compiled || standing?.stopTimeout != spec.stopTimeout
                 || row?.state == .stopped
             {
-                _ = try runner.ask(.keep(spec.encoded(), restarts: needsStart && standing != nil))
+                _ = try runner.sendRequest(.keep(spec.encoded(), restarts: needsStart && standing != nil))
             }
             isStarting =
                 try needsStart || row?.state != .running
@@ -136,7 +136,8 @@ struct SiteServer {
 
     /// The unprivileged account to run Caddy as, and the path of `setpriv`. Nil if Caddy runs as this process's user.
     private static var unprivilegedAccount: (user: uid_t, group: gid_t, setpriv: String)? {
-        guard geteuid() == 0, let setpriv = ProgramSearch.find("setpriv", directory: "/", searchPath: ""),
+        guard geteuid() == 0,
+            let setpriv = ProgramSearch.findExecutable("setpriv", directory: "/", searchPath: ""),
             let entry = (getpwnam("caddy") ?? getpwnam("nobody"))?.pointee
         else { return nil }
         return (entry.pw_uid, entry.pw_gid, setpriv)

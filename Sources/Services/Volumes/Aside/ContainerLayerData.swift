@@ -58,7 +58,7 @@ package struct ContainerLayerData: Equatable {
     package static func all(on chosen: String? = nil, _ paths: MeshPaths) -> (
         found: [(host: String, files: ContainerLayerData)], unchecked: [String]
     ) {
-        let own: String = ImageHost.ownName(paths) ?? ""
+        let own: String = ImageServerWorkload.localHostName(paths) ?? ""
         var found: [(host: String, files: ContainerLayerData)] =
             chosen ?? own == own ? onThisHost(paths).map { (own, $0) } : []
         let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
@@ -75,7 +75,8 @@ package struct ContainerLayerData: Equatable {
         }.map(\.host)
         guard !others.isEmpty, domain?.key != nil else { return (found, []) }
         let answers: [String: JSON] =
-            (try? HostCalls(others, paths))?.answers { _ in HostQuery(kind: .ownFiles) } ?? [:]
+            (try? ConcurrentHostQueries(others, paths))?.queryAllHosts { _ in HostQuery(kind: .ownFiles) }
+            ?? [:]
         for (host, answer) in answers.sorted(by: { $0.key < $1.key }) {
             for item in answer.list {
                 guard let workload = item["workload"].text, let directory = item["directory"].text else {
@@ -128,7 +129,7 @@ package struct ContainerLayerData: Equatable {
         let skipped: [String] =
             DataDirectoryHeuristic.skippedNames.sorted().flatMap { ["-name", $0, "-o"] } + ["-false"]
         let script: String = #"timeout 5 find "$@" -prune -o -type f -printf '%s /%P\0' | head -c 8000000"#
-        let run: ToolRun? = try? UserNamespaceRun.run(
+        let run: ExternalToolRun? = try? UserNamespaceCommands.run(
             ["sh", "-c", script, "sh", upper, "-xdev", "("] + skipped + [")"])
         let files: [(path: String, bytes: Int)] = (run?.output ?? []).split(separator: 0).compactMap { line in
             let words: [Substring] = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 1)

@@ -54,7 +54,7 @@ extension DataDiscardRequest {
             let volume = ManagedVolume(title, in: paths)
             let hasData: Bool = FileStatus(volume.directory) != nil
             if hasData { _ = try VolumeRemoval(of: [title], directories) }
-            if !VolumeRecords(paths: paths).copies(of: [title]).isEmpty {
+            if !VolumeRecords(paths: paths).copyRecords(containing: [title]).isEmpty {
                 _ = try VolumeRemoval(of: [title], directories)
             }
             if hasData { lines.append("\(title): removed") }

@@ -88,11 +88,11 @@ package enum FrozenFileOrderRepair {
             }
             let next = disarmed(order, then: pinned)
             let former = try hosts.order(of: name, former: true) ?? order
-            if next != order { _ = try hosts.ask(.place(key.signedAgain(next))) }
+            if next != order { _ = try hosts.sendToRunner(.place(key.orderSignedAgain(next))) }
             // Resubmit the real previous order, which a rollback or fallback needs, because the runner now treats the
             // just-replaced order as the previous one.
             if next != order || disarmed(former).spec?.files != former.spec?.files {
-                _ = try hosts.ask(.placeFormer(key.signedAgain(disarmed(former))))
+                _ = try hosts.sendToRunner(.placeFormer(key.orderSignedAgain(disarmed(former))))
             }
         }
     }

@@ -116,7 +116,7 @@ extension ManagedVolume {
     func move(_ source: String, to location: String, _ paths: MeshPaths) throws {
         let home = FilePath.directory(of: directory)
         try PrivateDirectory.make(home, in: paths)
-        let run = try UserNamespaceRun.run(["mv", "-T", "--", source, location])
+        let run = try UserNamespaceCommands.run(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot create \(qualifiedName): \(ImageToolErrors.lastOutput(run.errorOutput))",
@@ -129,7 +129,8 @@ extension ManagedVolume {
     ///
     /// - Parameter host: the host that wrote the content, or nil for this host.
     func setAsidePath(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
-        var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.timestamp)"
+        var location =
+            "\(directory)@\(host ?? ImageServerWorkload.localHostName(paths) ?? "here")-\(ManagedVolume.timestamp)"
         while FileStatus(location + suffix, followsLink: false) != nil { location += "+" }
         return location + suffix
     }

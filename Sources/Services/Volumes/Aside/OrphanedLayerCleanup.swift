@@ -51,7 +51,7 @@ package enum OrphanedLayerCleanup {
                     else { continue }
                     try setAside(changes + "/upper", as: "\(owner.namespace)/\(owner.name)_files", paths)
                 }
-                _ = try UserNamespaceRun.removeTrees([directory], staysOnFileSystem: true)
+                _ = try UserNamespaceCommands.removeTrees([directory], staysOnFileSystem: true)
                 return nil
             } catch {
                 return CommandError(
@@ -97,7 +97,7 @@ package enum OrphanedLayerCleanup {
         let volume = ManagedVolume(title, in: paths)
         let parent = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(parent, in: paths)
-        let run = try UserNamespaceRun.run([
+        let run = try UserNamespaceCommands.run([
             "sh", "-c", script, "sh", directory, volume.setAsidePath(paths), "\(parent)/.left",
         ])
         guard run.hasSucceeded else {

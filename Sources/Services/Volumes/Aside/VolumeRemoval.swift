@@ -25,7 +25,7 @@ package struct VolumeRemoval {
         let records = VolumeRecords(paths: paths)
         let copied: [String] = names.filter {
             FileStatus(ManagedVolume($0, in: directories.paths).directory) == nil
-                && !records.copies(of: [$0]).isEmpty
+                && !records.copyRecords(containing: [$0]).isEmpty
         }
         let volumes: [ManagedVolume] = try names.filter { !copied.contains($0) }.map {
             try ManagedVolume.named($0, in: directories.paths)
@@ -44,9 +44,9 @@ package struct VolumeRemoval {
             }
         }
         removedVolumes = volumes.map(\.qualifiedName)
-        if let own = ImageHost.ownName(paths) { removedCopies[own] = copied }
+        if let own = ImageServerWorkload.localHostName(paths) { removedCopies[own] = copied }
         for name in copied {
-            for record in records.copies(of: [name]) {
+            for record in records.copyRecords(containing: [name]) {
                 try StoredVolumeCopy(of: record.volumes, paths).remove(record)
             }
             outcomes.append(
@@ -76,7 +76,9 @@ package struct VolumeRemoval {
     /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses home hosts from those
     /// statuses.
     package func waitUntilReported() throws(CommandError) {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths),
+            let own = ImageServerWorkload.localHostName(paths)
+        else {
             return
         }
         try hosts.waitForStatuses { status in
@@ -87,7 +89,7 @@ package struct VolumeRemoval {
 
     static func removeTrees(_ directories: [String], of subject: String) throws(CommandError) {
         guard !directories.isEmpty else { return }
-        let run: ToolRun = try UserNamespaceRun.removeTrees(directories)
+        let run: ExternalToolRun = try UserNamespaceCommands.removeTrees(directories)
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot remove \(subject): \(ImageToolErrors.lastOutput(run.errorOutput))",
@@ -99,10 +101,12 @@ package struct VolumeRemoval {
     ///
     /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths),
+            let own = ImageServerWorkload.localHostName(paths)
+        else {
             return ""
         }
-        let group = try hosts.groups().first { $0.volumes.contains(volume) }
+        let group = try hosts.volumeGroups().first { $0.volumes.contains(volume) }
         guard group?.home ?? own == own else { return "" }
         if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
         var left = ""

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   The archive is unpacked next to the volume, in a private directory, by a process that can't write elsewhere or
-//   create device files (`UserNamespaceRun.unpack`). The result must be a single directory or file, never a link.
+//   create device files (`UserNamespaceCommands.runUnpackScript`). The result must be a single directory or file, never a link.
 //   It replaces the volume once it is synced to disk, and the previous content is set aside.
 
 import Glibc
@@ -75,11 +75,11 @@ enum ArchiveRestore {
         // Start the temporary names with a dot, which no volume name does.
         let draft = "\(home)/.\(volume.name).coming"
         let whole = "\(home)/.\(volume.name).whole"
-        let run = try UserNamespaceRun.unpack(
+        let run = try UserNamespaceCommands.runUnpackScript(
             script, [file, draft, whole], into: home,
             eachSecond: RestoreProgress(into: home).report)
         guard run.hasSucceeded else {
-            if UserNamespaceRun.lacksDiskSpace(for: [file], at: home) {
+            if UserNamespaceCommands.lacksDiskSpace(for: [file], at: home) {
                 throw WriteFailure.diskFull(volume.qualifiedName)
             }
             throw CommandError(

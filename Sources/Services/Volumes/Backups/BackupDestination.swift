@@ -74,7 +74,8 @@ struct BackupDestination {
     /// - Parameter reason: why a remote repository can't be opened, or nil if the repository is missing.
     func lostRepositoryError(_ reason: String?) -> CommandError {
         guard let reason else {
-            let host = settings.host == nil ? ImageHost.ownName(paths).map { " on \($0)" } : nil
+            let host =
+                settings.host == nil ? ImageServerWorkload.localHostName(paths).map { " on \($0)" } : nil
             return CommandError(
                 "the repository at \(settings.repository) is missing\(host ?? "")", fix: recoveryAdvice)
         }

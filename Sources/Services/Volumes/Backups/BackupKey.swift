@@ -71,7 +71,7 @@ package struct BackupKey {
             return false
         }
         return storedKey(settings, of: group.volumes[0], paths) == nil
-            && HostPeer.local(paths)?.mayRun(group.workloads) == true
+            && HostPeer.localHost(paths)?.mayRun(group.workloads) == true
     }
 
     /// Returns the group's backup key from local storage, or else fetches it from another host and saves it.
@@ -81,7 +81,7 @@ package struct BackupKey {
         if let key = storedKey(settings, of: group.volumes[0], paths) { return key }
         let others = try DomainHosts.connectIfSynced(paths)?.allHosts().filter(\.isAlive).map(\.hostStatus)
             .filter {
-                $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
+                $0.details.copiesVolumes && $0.host != ImageServerWorkload.localHostName(paths)
             }
         for host in (others ?? []).map(\.host).shuffled() {
             guard

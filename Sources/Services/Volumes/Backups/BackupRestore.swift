@@ -34,7 +34,7 @@ package enum BackupRestore {
             throw choice.notFoundError(of: volume.qualifiedName)
         }
         if choice == .newest, let last = backups.last(of: volume.qualifiedName), last != backup {
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
                         + "restore it with --at \(last.id.prefix(8))"
@@ -64,10 +64,10 @@ package enum BackupRestore {
                 others.contains($0) && !backup.volumes.contains($0)
             })
         {
-            Notices.send(
+            UserNotices.send(
                 "warning: this backup lacks \(lacking), so the project's data will be from different times\n")
         }
-        Notices.send(
+        UserNotices.send(
             Table.sanitized(
                 "mesh: restoring the backup \(backup.id.prefix(8)) of \(WallTime.rfc3339(seconds: backup.seconds))"
             ) + "\n")
@@ -119,16 +119,17 @@ package enum BackupRestore {
             try place.map(BackupSettings.validateRepository) ?? own.repository == own.repository
         else { return }
         for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
-            let names: [WorkloadName] = try hosts.groups().flatMap(\.members).map(\.spec.workload).filter {
-                $0.namespace == volume.namespace && hosts.mayOperate($0)
-            }
+            let names: [WorkloadName] = try hosts.volumeGroups().flatMap(\.members).map(\.spec.workload)
+                .filter {
+                    $0.namespace == volume.namespace && hosts.mayOperate($0)
+                }
             try hosts.changeOrders(names) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     let settings = spec.placement.data.backup, settings.repository == own.repository,
                     settings.keyID == own.keyID
                 else { return nil }
                 spec.placement.data.backup?.keyID = key.id
-                Notices.send(
+                UserNotices.send(
                     "note: backups of \(spec.workload) will use this key (the restored backup's) "
                         + "instead of the new one\n")
                 return .run(spec, isStopped: isStopped, turn: turn)
@@ -140,9 +141,9 @@ package enum BackupRestore {
     ///
     /// - Returns: a line that reports the start or suggests the next step. Empty unless the service's home host is known to be down.
     package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths),
-            let group = try? hosts.group(withVolume: volume.qualifiedName), !group.home.isEmpty,
-            try !HostDuty.isAlive(group.home, hosts)
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths),
+            let group = try? hosts.volumeGroup(withVolume: volume.qualifiedName), !group.home.isEmpty,
+            try !HostStatusLookup.isAlive(group.home, hosts)
         else { return "" }
         let all = try hosts.allHosts().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
@@ -153,7 +154,7 @@ package enum BackupRestore {
                 "if \(group.home) is off, start \(group.title) from the restored data: "
                 + "mesh hosts drain \(group.home) --off"
         }
-        try group.rehome(on: own.host, hosts)
+        try group.setHomeHost(own.host, hosts)
         return "\(group.title) starts with the restored data on \(own.host)"
     }
 
@@ -173,7 +174,7 @@ package enum BackupRestore {
         }
         var settings = group?.backups.first ?? BackupSettings()
         if let repository {
-            settings.repository = try PolicyGrammar.withUsageError { () throws(ConfigurationError) in
+            settings.repository = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
                 try BackupSettings.validateRepository(repository)
             }
         } else if group == nil {

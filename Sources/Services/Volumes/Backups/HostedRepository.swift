@@ -26,9 +26,9 @@ package struct HostedRepository {
     package static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts)
         throws
     {
-        let group = try hosts.group(withVolume: volume)
+        let group = try hosts.volumeGroup(withVolume: volume)
         let paths = hosts.runner.paths
-        guard let settings = group.backups.first, settings.host == ImageHost.ownName(paths),
+        guard let settings = group.backups.first, settings.host == ImageServerWorkload.localHostName(paths),
             link.peer.mayRun(group.workloads)
         else {
             throw CommandError(

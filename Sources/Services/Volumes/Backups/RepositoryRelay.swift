@@ -23,7 +23,7 @@ final class RepositoryRelay {
     private var knownFailure: CommandError?
 
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.connectIfSynced(paths), try HostDuty.isAlive(host, hosts) else {
+        guard let hosts = DomainHosts.connectIfSynced(paths), try HostStatusLookup.isAlive(host, hosts) else {
             throw CommandError(
                 "the backup host \(host) is unknown or unreachable", fix: "see mesh hosts")
         }

@@ -26,7 +26,7 @@ final class Restic {
     /// - Parameter volume: any of the volumes that the repository backs up.
     init(_ settings: BackupSettings, key: BackupKey, for volume: String, _ paths: MeshPaths) throws {
         guard
-            ProgramSearch.find(
+            ProgramSearch.findExecutable(
                 "restic", directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "") != nil
         else {
             throw CommandError(
@@ -43,7 +43,9 @@ final class Restic {
                 try DomainHosts.connectIfSynced(paths)?.allHosts().contains { $0.hostStatus.host == host }
                     ?? false
             }
-            if host != ImageHost.ownName(paths), try isKnown() || FileStatus(command.repository) == nil {
+            if host != ImageServerWorkload.localHostName(paths),
+                try isKnown() || FileStatus(command.repository) == nil
+            {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
                 command.relay = relay
                 command.repository = relay.repository

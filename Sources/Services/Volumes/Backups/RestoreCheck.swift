@@ -71,11 +71,11 @@ struct RestoreCheck {
         let volumes = sources.sorted()
         let places = volumes.indices.map { paths.volumeDirectory("\(name.name)-\($0)", of: name.namespace) }
         // A killed trial may have left these directories.
-        _ = try UserNamespaceRun.removeTrees(places)
-        defer { _ = try? UserNamespaceRun.removeTrees(places) }
+        _ = try UserNamespaceCommands.removeTrees(places)
+        defer { _ = try? UserNamespaceCommands.removeTrees(places) }
         var lent: [(place: String, home: String)] = []
         defer {
-            for (place, home) in lent { _ = try? UserNamespaceRun.run(["mv", "-T", "--", place, home]) }
+            for (place, home) in lent { _ = try? UserNamespaceCommands.run(["mv", "-T", "--", place, home]) }
         }
         for (volume, place) in zip(volumes, places) {
             try PrivateDirectory.make(FilePath.directory(of: place), in: paths)
@@ -83,7 +83,7 @@ struct RestoreCheck {
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)
-            let run = try UserNamespaceRun.run(
+            let run = try UserNamespaceCommands.run(
                 (isRestored ? ["mv"] : ["cp", "-a"]) + ["-T", "--", source, place])
             guard run.hasSucceeded else {
                 throw CommandError(

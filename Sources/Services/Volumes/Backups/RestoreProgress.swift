@@ -19,7 +19,7 @@ package final class RestoreProgress {
     package func report() {
         let now: Int = min(free, DiskSpace.availableBytes(at: directory) ?? free)
         if now < free, let line = progress.add(free - now, at: MonotonicTime.millisecondsExcludingSuspend()) {
-            Notices.send(line)
+            UserNotices.send(line)
         }
         free = now
     }

@@ -48,7 +48,7 @@ package struct ScheduledBackup {
         hasher.combine(volumes)
         hasher.combine(BackupKey.storedKey(settings, of: volumes[0], paths) != nil)
         if let host = settings.host, let hosts = DomainHosts.connectIfSynced(paths) {
-            hasher.combine(try? HostDuty.isAlive(host, hosts))
+            hasher.combine(try? HostStatusLookup.isAlive(host, hosts))
         }
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
@@ -74,7 +74,8 @@ package struct ScheduledBackup {
         {
             return true
         }
-        return BackupRules.isBackupDue(group.backups, after: state, at: KeyFiles.now()) { moment in
+        return BackupRules.isBackupDue(group.backups, after: state, at: KeyFiles.nowInWholeSeconds()) {
+            moment in
             var time = time_t(moment)
             var parts = tm()
             localtime_r(&time, &parts)
@@ -181,7 +182,7 @@ package struct ScheduledBackup {
             !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
         else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
-        let run = try ToolRun.run(
+        let run = try ExternalToolRun.run(
             [try ProgramSearch.requireMeshProgram(), "exec"] + places + [
                 owner.workload.description, "sh", "-c", before,
             ])

@@ -25,7 +25,8 @@ package struct GroupMove {
         guard hosts.mayOperate(group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
-                fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(
+                    hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
         guard
             let home = try hosts.allHosts().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
@@ -73,7 +74,7 @@ package struct GroupMove {
         ).split(
             separator: "\n")
         {
-            Notices.send(Table.sanitized("mesh: \(host): \(line)") + "\n")
+            UserNotices.send(Table.sanitized("mesh: \(host): \(line)") + "\n")
         }
     }
 
@@ -146,7 +147,7 @@ package struct GroupMove {
                 case .prepare:
                     try ask(host, .prepare(volume: volume))
                     _ = try link(group.home)
-                    Notices.send(
+                    UserNotices.send(
                         Table.sanitized("mesh: copying the data of \(group.title) to \(host)") + "\n")
                 case .send(let isLast): sentAt = try sendSnapshot(by: link(group.home), isLast: isLast)
                 case .stop(let current):
@@ -163,7 +164,7 @@ package struct GroupMove {
                 case .adopt: try ask(host, .adopt(volume: volume, time: sentAt))
                 case .returnToOrigin: try returnToOrigin(link(host))
                 case .resume: try pause?.resume()
-                case .rehome(let current): try current.rehome(on: host, hosts)
+                case .rehome(let current): try current.setHomeHost(host, hosts)
                 }
             }
         } catch {
@@ -176,8 +177,8 @@ package struct GroupMove {
     /// Blocks until the controller returns a step other than `.wait`, or nil if the move is complete.
     private func nextStep(of controller: inout MoveController) throws -> MoveController.Step? {
         var step: MoveController.Step?
-        try hosts.runner.wait(deadline: nil, recheck: 1_000) {
-            let groups: [VolumeGroup] = try hosts.groups {
+        try hosts.runner.wait(deadline: nil, recheckMilliseconds: 1_000) {
+            let groups: [VolumeGroup] = try hosts.volumeGroups {
                 !$0.volumes.isEmpty && $0.workload.namespace == group.namespace
             }
             step = try controller.nextStep(groups, hosts.volumeView(), at: .current())
@@ -208,15 +209,16 @@ package struct GroupMove {
         -> [String]
     {
         var failures: [String] = []
-        for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
+        for group in try hosts.volumeGroups() where hosts.scope == .domain && group.home == host {
             guard !namespaces.contains(group.namespace), let open = group.drainTargets(try hosts.volumeView())
             else { continue }
             var reasons = open.isEmpty ? ["mesh: no other reachable host is eligible for \(group.title)"] : []
             for target in open
-            where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
+            where try hosts.volumeGroups().contains(where: { $0.home == host && $0.volumes == group.volumes })
+            {
                 do {
                     let outcome = try GroupMove(group, to: target, hosts).perform()
-                    Notices.send(Table.sanitized("mesh: \(group.title): \(outcome.text)") + "\n")
+                    UserNotices.send(Table.sanitized("mesh: \(group.title): \(outcome.text)") + "\n")
                     reasons = []
                 } catch { reasons.append("mesh: \(CommandError(error))") }
             }

@@ -33,7 +33,7 @@ package enum MovedVolumeCleanup {
                 else { return try volume.setAside(paths) }
                 // Rename before deleting, so that a partly deleted volume never looks complete. For a user's directory, only the
                 // link is removed.
-                let run = try UserNamespaceRun.run([
+                let run = try UserNamespaceCommands.run([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
                 if run.hasSucceeded { VolumeRecords(paths: paths).removeRecords(title) }

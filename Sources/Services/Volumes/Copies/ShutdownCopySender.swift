@@ -15,7 +15,7 @@ package enum ShutdownCopySender {
     package static func run() -> Never {
         let paths: MeshPaths = .current()
         guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
-            let groups = try? hosts.groups().filter({ $0.home == view.list.host && $0.copies > 1 })
+            let groups = try? hosts.volumeGroups().filter({ $0.home == view.list.host && $0.copies > 1 })
         else {
             AgentLog.write("skipping the final volume copies: the other hosts are unreachable")
             exit(1)

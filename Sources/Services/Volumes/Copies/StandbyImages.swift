@@ -53,7 +53,9 @@ package enum StandbyImages {
     package static func fetch(_ selection: Selection = .all, of namespaces: Set<String>, _ paths: MeshPaths)
         throws
     {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.local(paths) else { return }
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
+            return
+        }
         var failure: (any Error)?
         for work in try hosts.placedWorkloads().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {

@@ -33,7 +33,7 @@ package struct StoredVolumeCopy {
     }
 
     package var record: VolumeRecord? {
-        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+        VolumeRecords(paths: paths).copyRecords(containing: volumes).first { $0.volumes == volumes }
     }
 
     /// Receives an offered snapshot. Returns once the copy matches `digest` and its record is stored.
@@ -75,7 +75,7 @@ package struct StoredVolumeCopy {
     package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, CopyRules.isSame(offered, as: held),
-            VolumeRecords(paths: paths).copies(of: volumes).count == 1,
+            VolumeRecords(paths: paths).copyRecords(containing: volumes).count == 1,
             matchesDigest(digest), try checkFileOwners() == nil
         else { return false }
         try commitRecord(offered)
@@ -156,7 +156,7 @@ package struct StoredVolumeCopy {
     ) throws {
         guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(
-            record, after: lineages, among: VolumeRecords(paths: paths).copies(of: volumes)
+            record, after: lineages, among: VolumeRecords(paths: paths).copyRecords(containing: volumes)
         ) {
             try HostInventory.lineages(on: home, paths)
         }
@@ -269,7 +269,7 @@ package struct StoredVolumeCopy {
         for directory in directories {
             let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)
             guard lock >= 0 else { continue }
-            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceRun.removeTrees([directory]) }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceCommands.removeTrees([directory]) }
             close(lock)
         }
     }

@@ -50,7 +50,9 @@ package struct BindEdits {
         if !isFirst || !entries.isEmpty { (listing, current) = (record, entries) }
     }
 
-    private var isOnHomeHost: Bool { bind.home.isEmpty || bind.home == ImageHost.ownName(paths) }
+    private var isOnHomeHost: Bool {
+        bind.home.isEmpty || bind.home == ImageServerWorkload.localHostName(paths)
+    }
 
     /// Reports the pending edits and conflicts, without changing anything locally or on the home host.
     ///
@@ -231,7 +233,9 @@ package struct BindEdits {
             answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
             // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
-            guard try DomainHosts.connectIfSynced(paths).map({ try HostDuty.isAlive(bind.home, $0) }) != false
+            guard
+                try DomainHosts.connectIfSynced(paths).map({ try HostStatusLookup.isAlive(bind.home, $0) })
+                    != false
             else {
                 throw CommandError("\(bind.home) is not responding", fix: "see mesh ps")
             }

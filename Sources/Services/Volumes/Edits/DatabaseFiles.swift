@@ -95,7 +95,8 @@ struct DatabaseFiles {
         guard let state = state(of: path), state.kind == .file, let place = root.descendant(path) else {
             return nil
         }
-        return (try? place.parent.child(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0))
+        return
+            (try? place.parent.openChild(place.name)?.read(min(state.size, DatabaseFiles.headBytes), at: 0))
             ?? []
     }
 }

@@ -114,7 +114,7 @@ package struct EditWriter {
     private static func hasEntries(_ place: FileLocation, at path: String, besides removed: Set<String>)
         -> Bool
     {
-        guard let directory = place.parent.child(place.name),
+        guard let directory = place.parent.openChild(place.name),
             let names = try? SnapshotScan.names(in: directory.descriptor)
         else { return true }
         return names.map { String(decoding: $0, as: UTF8.self) }.contains { name in
@@ -152,7 +152,7 @@ package struct EditWriter {
                 if let current, current.kind == after.kind { try setAside(edit.path, place, current) }
                 try replace(place, with: edit.content, after, isMounted: mounts.contains(edit.path), check)
             }
-            if after.kind != .link, let file = place.parent.child(name) {
+            if after.kind != .link, let file = place.parent.openChild(name) {
                 try check(fchmod(file.descriptor, after.permissions))
                 try check(fsync(file.descriptor))
             }
@@ -234,7 +234,7 @@ package struct EditWriter {
             else { throw DiskSpace.writeError(target) }
             return
         }
-        guard let source = place.parent.child(place.name) else { throw DiskSpace.writeError(target) }
+        guard let source = place.parent.openChild(place.name) else { throw DiskSpace.writeError(target) }
         let copy = try SnapshotFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
         let step: Int = 1 << 20
         for offset in stride(from: 0, to: state.size, by: step) {

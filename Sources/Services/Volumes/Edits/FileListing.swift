@@ -173,7 +173,7 @@ extension RelocatedBindMount {
 
     /// Returns the group's bind mounts that originated on this host.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RelocatedBindMount] {
-        let own: String? = ImageHost.ownName(paths)
+        let own: String? = ImageServerWorkload.localHostName(paths)
         var binds: [String: RelocatedBindMount] = [:]
         for spec in group.members.map(\.spec) {
             for mount in spec.mounts where mount.role == .data && mount.origin?.host == own {
@@ -192,7 +192,7 @@ extension DirectoryMark {
     /// Returns the volume markers of `path` and of its parent directories.
     package static func all(of path: String, _ paths: MeshPaths) -> [DirectoryMark] {
         var marks: [DirectoryMark] = []
-        var directory: String = FilePath.resolved(path)
+        var directory: String = FilePath.resolvingSymlinks(path)
         var listings: [(volume: String, listing: FileListing)]?
         while directory.count > 1 {
             defer { directory = FilePath.directory(of: directory) }
@@ -202,7 +202,8 @@ extension DirectoryMark {
             listings = listings ?? FileListing.all(paths)
             let former: String? = listings?.first { _, listing in
                 marker == nil
-                    ? FilePath.resolved(listing.directory) == directory : listing.markerID == marker?.id
+                    ? FilePath.resolvingSymlinks(listing.directory) == directory
+                    : listing.markerID == marker?.id
             }?.volume
             marks.append(DirectoryMark(directory: directory, marker: marker, formerVolume: former))
         }

@@ -72,7 +72,7 @@ extension FileState {
     /// The bytes of a file, or the target of a link.
     func content(_ name: String, in parent: SnapshotFile) -> [UInt8]? {
         guard kind == .link else {
-            return kind == .directory ? [] : try? parent.child(name)?.read(size, at: 0)
+            return kind == .directory ? [] : try? parent.openChild(name)?.read(size, at: 0)
         }
         var target = [CChar](repeating: 0, count: Int(PATH_MAX))
         let count: Int = readlinkat(parent.descriptor, name, &target, target.count)
@@ -113,10 +113,10 @@ extension FileState {
                 entries[prefix + name] = state
                 let bytes: Int = state.hash.isEmpty ? 0 : state.size
                 if bytes > hashedBytesMaximum { largeBytesLeft -= bytes } else { hashed += bytes }
-                if state.kind == .directory { visit(directory.child(name), prefix + name + "/") }
+                if state.kind == .directory { visit(directory.openChild(name), prefix + name + "/") }
             }
         }
-        visit(place.parent.child(place.name), "")
+        visit(place.parent.openChild(place.name), "")
         return entries.count > RelocatedBindMount.Edits.filesMaximum ? nil : entries
     }
 }
@@ -128,7 +128,7 @@ struct FileLocation {
     let name: String
 
     init?(root: String) {
-        let real: String = FilePath.resolved(root)
+        let real: String = FilePath.resolvingSymlinks(root)
         guard let parent = try? SnapshotFile(FilePath.directory(of: real), O_RDONLY | O_DIRECTORY) else {
             return nil
         }
@@ -148,7 +148,7 @@ struct FileLocation {
         var place: FileLocation = self
         for name in path.split(separator: "/") {
             guard name != "..", name != ".", !name.utf8.contains(0),
-                let directory = place.parent.child(place.name),
+                let directory = place.parent.openChild(place.name),
                 FileState(place.name, in: place.parent, hashes: false)?.kind == .directory
             else { return nil }
             place = FileLocation(parent: directory, name: String(name))

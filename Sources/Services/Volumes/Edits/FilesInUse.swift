@@ -18,7 +18,7 @@ extension FilesInUse {
             .processes()
         guard !processes.isEmpty else { return }
         // An inode number identifies a file only together with its device.
-        let directory: String = FilePath.resolved(volume.directory)
+        let directory: String = FilePath.resolvingSymlinks(volume.directory)
         let table: [MountTable.Entry] = MountTable.current()
         let above: [MountTable.Entry] = table.filter { $0.point == "/" || directory.isWithin(path: $0.point) }
         let depth: Int = above.map(\.point.count).max() ?? 0

@@ -17,7 +17,7 @@ package enum HomeHostDrain {
         throws -> [String]
     {
         let failures = try GroupMove.drain(host, besides: namespaces, hosts)
-        for name in try HostDuty.assignedWorkloads(of: host, hosts) {
+        for name in try HostStatusLookup.assignedWorkloads(of: host, hosts) {
             try hosts.changeOrders([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     spec.placement.home == host,

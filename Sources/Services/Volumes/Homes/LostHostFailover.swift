@@ -46,11 +46,11 @@ package struct LostHostFailover {
             }
             return name.workload
         }
-        for group in try hosts.groups(where: works.contains) {
+        for group in try hosts.volumeGroups(where: works.contains) {
             let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
             let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
             let consent: ManualFailoverPlan.Consent? =
-                index == nil ? nil : try age.map(VolumeCopies.consent) ?? .empty
+                index == nil ? nil : try age.map(VolumeCopies.parseAcceptedAge) ?? .empty
             do throws(ManualFailoverPlan.Refusal) {
                 if let move = try ManualFailoverPlan(of: group, consent: consent, view) { moves.append(move) }
             } catch { throw wording(of: error, group, age: age ?? "") }
@@ -67,7 +67,7 @@ package struct LostHostFailover {
         case .hasData(let other):
             return CommandError(
                 "\(name) can't start with an empty volume: \(other.host) has an older copy, which"
-                    + " \(copies.wording(of: other))",
+                    + " \(copies.ageDescription(of: other))",
                 fix:
                     "use that copy with --accept-age \(copies.acceptAgeArgument(of: other)) \(name), "
                     + "or remove it there: mesh volume remove \(spec.volumes.joined(separator: " "))")
@@ -77,7 +77,7 @@ package struct LostHostFailover {
                 fix: "restore a backup with mesh volume restore, or start without data: --empty \(name)")
         case .tooOld(let copy):
             return CommandError(
-                "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
+                "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.ageDescription(of: copy))",
                 fix: "to accept that copy: --accept-age \(copies.acceptAgeArgument(of: copy)) \(name)")
         case .noHome(let reason): return reason.commandError(for: spec)
         }
@@ -93,7 +93,7 @@ package struct LostHostFailover {
             data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
         return
             "starts with \(empty)\(kind), which "
-            + "\(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
+            + "\(view.copies(of: move.group.volumes, home: move.group.home).ageDescription(of: data)),"
     }
 
     /// Starts the workloads elsewhere, and records that the host no longer runs anything, regardless of its last status.
@@ -108,13 +108,13 @@ package struct LostHostFailover {
         if !isConfirmed { try requireMajority(of: all) }
         let result: (begun: [String], failures: String) = performFailovers(hosts)
         if all.contains(where: { $0.hostStatus.host == host }) {
-            try hosts.changeHost(host) { $0.duty = PlacementOrder.removedDuty }
+            try hosts.changeHostSettings(host) { $0.duty = PlacementOrder.removedDuty }
         }
         return result
     }
 
     package static func requireHostIsDown(_ host: String, _ hosts: DomainHosts) throws {
-        guard try HostDuty.isAlive(host, hosts) else { return }
+        guard try HostStatusLookup.isAlive(host, hosts) else { return }
         throw CommandError("\(host) isn't off: it is still responding", fix: "omit --off")
     }
 
@@ -136,7 +136,7 @@ package struct LostHostFailover {
                 if let held = move.data?.held {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
-                    Notices.send(Table.sanitized("mesh: \(notice)") + "\n")
+                    UserNotices.send(Table.sanitized("mesh: \(notice)") + "\n")
                     try LostHostFailover.adopt(
                         held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
                 }
@@ -144,7 +144,7 @@ package struct LostHostFailover {
                     try VolumeRecovery.accept(
                         move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
                 }
-                try move.group.rehome(on: move.home, hosts)
+                try move.group.setHomeHost(move.home, hosts)
                 if move.data?.held?.hasSeveralParts == true { reportLaterWrites(of: move, hosts) }
                 begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
             } catch {
@@ -165,7 +165,7 @@ package struct LostHostFailover {
             guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
                 let advice = ManagedVolume.advice(onAside: title)
             else { continue }
-            Notices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
+            UserNotices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
         }
     }
 
@@ -188,7 +188,7 @@ package struct LostHostFailover {
 
     /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
     package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        let claimed = Set((try? HostDuty.assignedWorkloads(of: host, hosts)) ?? [])
+        let claimed = Set((try? HostStatusLookup.assignedWorkloads(of: host, hosts)) ?? [])
         return try hosts.placedWorkloads().works.filter { work in
             guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
                 !IdentityPattern.meshOwn.matches(work.workload),
@@ -242,7 +242,8 @@ package struct LostHostFailover {
             let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
             guard
                 try hosts.runner.wait(
-                    deadline: deadline, recheck: 500, until: { try hosts.placedWorkloads().isHeard })
+                    deadline: deadline, recheckMilliseconds: 500,
+                    until: { try hosts.placedWorkloads().isHeard })
             else {
                 throw CommandError(
                     "cannot start the services of \(host): this host has not synchronized with the domain",
@@ -251,14 +252,14 @@ package struct LostHostFailover {
             let (begun, failures) = try LostHostFailover(host, empty: [], accepted: [], hosts)
                 .performFailovers(hosts)
             let problems: String = failures + (try awaitStart(of: names, besides: host, hosts))
-            Notices.send(problems)
-            let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
+            UserNotices.send(problems)
+            let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
             return (
                 begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),
                 problems.isEmpty && waiting.isEmpty
             )
         } catch {
-            Notices.send(
+            UserNotices.send(
                 Table.sanitized("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off")
                     + "\n")
             return ("", names.isEmpty)

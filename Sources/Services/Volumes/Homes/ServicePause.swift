@@ -25,9 +25,10 @@ package struct ServicePause {
 
     /// - Parameter includesPaused: whether the services that another command has left paused are resumed too.
     package init(of names: [WorkloadName], _ hosts: DomainHosts, includesPaused: Bool = true) throws {
-        let orders: [PlacementOrder] = try names.compactMap { try hosts.acceptedOrder(.order($0)) }.filter {
-            $0.spec != nil && (!$0.subject.isStopped || $0.isPause && includesPaused)
-        }
+        let orders: [PlacementOrder] = try names.compactMap { try hosts.fetchAcceptedOrder(.order($0)) }
+            .filter {
+                $0.spec != nil && (!$0.subject.isStopped || $0.isPause && includesPaused)
+            }
         self.hosts = hosts
         self.names = orders.compactMap(\.spec?.workload)
         running = orders.map(\.subject).filter { !$0.isStopped }
@@ -36,7 +37,7 @@ package struct ServicePause {
 
     /// The signed orders that end the pause. They are timestamped directly after the pause's orders, so any other change takes
     /// precedence.
-    var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.order($0, after: time) } }
+    var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.signedOrder(for: $0, after: time) } }
 
     package func begin() throws {
         let entries: [DomainHosts.BatchEntry] = running.map { subject in
@@ -54,7 +55,7 @@ package struct ServicePause {
         var failure: (any Error)?
         for name in names {
             do {
-                let isUnchanged: Bool = try hosts.acceptedOrder(.order(name))?.issuedAt == time
+                let isUnchanged: Bool = try hosts.fetchAcceptedOrder(.order(name))?.issuedAt == time
                 try hosts.changeOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
                     // Also match local orders by content, because the runner of an earlier release doesn't store their pause flag.
                     let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
@@ -62,7 +63,9 @@ package struct ServicePause {
                         ? order.subject.stopped(false) : nil
                 }
             } catch {
-                guard (try? hosts.acceptedOrder(.order(name)))?.subject.isStopped != false else { continue }
+                guard (try? hosts.fetchAcceptedOrder(.order(name)))?.subject.isStopped != false else {
+                    continue
+                }
                 failure = CommandError(
                     "\(name) stays stopped: \(CommandError(error).what)", fix: "run mesh restart \(name)")
             }
@@ -73,13 +76,13 @@ package struct ServicePause {
     /// Resumes the services after the command has failed. A failure to resume is only printed, because the command throws its
     /// original error.
     package func resumeAfterFailure() {
-        do { try resume() } catch { Notices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
+        do { try resume() } catch { UserNotices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
     }
 
     /// Submits the resumption orders that the home host has stored. The runner verifies each order, and rejects any that a later
     /// order has superseded.
     package static func resume(by orders: [[UInt8]], _ hosts: DomainHosts) {
-        for order in orders { _ = try? hosts.ask(.place(order)) }
+        for order in orders { _ = try? hosts.sendToRunner(.place(order)) }
     }
 }
 

@@ -14,9 +14,10 @@ import Workloads
 package enum VolumeRecovery {
     /// Makes `host` accept its directories of the group's volumes in their current state.
     package static func accept(
-        _ group: VolumeGroup, _ acceptance: HostMessage.Acceptance, on host: String, _ paths: MeshPaths
+        _ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope, on host: String,
+        _ paths: MeshPaths
     ) throws {
-        guard !host.isEmpty, host != ImageHost.ownName(paths) else {
+        guard !host.isEmpty, host != ImageServerWorkload.localHostName(paths) else {
             return try VolumeExaminer(group, paths).accept(acceptance)
         }
         try CommandError.withHostPrefix(host) {
@@ -32,7 +33,7 @@ package enum VolumeRecovery {
         if hosts.scope == .domain, hosts.mayOperate(group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
         {
-            try group.rehome(on: group.home, hosts)
+            try group.setHomeHost(group.home, hosts)
         }
     }
 
@@ -41,8 +42,8 @@ package enum VolumeRecovery {
         VolumeGroup, DomainHosts
     )? {
         guard let hosts = DomainHosts.connectIfSynced(paths),
-            let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }),
-            try HostDuty.isAlive(group.home, hosts)
+            let group = try hosts.volumeGroups().first(where: { $0.volumes.contains(volume) }),
+            try HostStatusLookup.isAlive(group.home, hosts)
         else { return nil }
         return (group, hosts)
     }
@@ -77,7 +78,8 @@ package enum VolumeRecovery {
     static func requireUsableOnThisHost(_ volume: String, restoring restored: [String], _ paths: MeshPaths)
         throws
     {
-        guard let own = ImageHost.ownName(paths), let (group, hosts) = try groupWithLiveHome(volume, paths),
+        guard let own = ImageServerWorkload.localHostName(paths),
+            let (group, hosts) = try groupWithLiveHome(volume, paths),
             group.home != own
         else { return }
         let lacking: [String] = group.volumes.filter {
@@ -108,8 +110,10 @@ package enum VolumeRecovery {
         }
         let view: VolumeView = try hosts.volumeView()
         let changing: [WorkloadSpec] = ProjectGroups.specsWithDividedHome(
-            among: try hosts.groups().filter { $0.namespace == group.namespace && view.isAlive($0.home) }
-                .flatMap(\.members).map(\.spec))
+            among: try hosts.volumeGroups().filter {
+                $0.namespace == group.namespace && view.isAlive($0.home)
+            }
+            .flatMap(\.members).map(\.spec))
         guard view.hosts.isMajorityAlive, changing.contains(where: { $0.volumes.contains(volume) }) else {
             return
         }
@@ -128,7 +132,8 @@ package enum VolumeRecovery {
         guard hosts.mayOperate(group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
-                fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
+                fix: OperatorRoleChecks.missingKeyAdvice(
+                    hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
         let view: VolumeView = try hosts.volumeView()
         guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
@@ -153,7 +158,7 @@ package enum VolumeRecovery {
             try link.request(.prepare(volume: group.volumes[0]))
             try link.request(.adopt(volume: group.volumes[0], time: held.time))
         }
-        try hosts.group(withVolume: group.volumes[0]).rehome(on: copy.host, hosts)
+        try hosts.volumeGroup(withVolume: group.volumes[0]).setHomeHost(copy.host, hosts)
         return (copy.host, held)
     }
 
@@ -163,7 +168,7 @@ package enum VolumeRecovery {
     package static func activateRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {
-        let own: String? = ImageHost.ownName(paths)
+        let own: String? = ImageServerWorkload.localHostName(paths)
         guard
             let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
                 $0.volumes.contains(volume)
@@ -182,7 +187,7 @@ package enum VolumeRecovery {
         if isWhole, try obstacle(toMoving: group, to: own, hosts) == nil,
             (try? requireHomeReachable(of: group, view, paths)) != nil
         {
-            try group.rehome(on: own, hosts)
+            try group.setHomeHost(own, hosts)
             lines.append(
                 "\(group.title) now uses the restored data on \(own), "
                     + "and \(group.home) will keep its previous data under another name"
@@ -199,9 +204,9 @@ package enum VolumeRecovery {
     /// host from the statuses.
     package static func awaitStatus(of volumes: [String], _ hosts: DomainHosts) throws {
         let paths: MeshPaths = hosts.runner.paths
-        guard let own = ImageHost.ownName(paths) else { return }
+        guard let own = ImageServerWorkload.localHostName(paths) else { return }
         let isShown: Bool = try hosts.runner.wait(
-            deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000, recheck: 500
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000, recheckMilliseconds: 500
         ) {
             () throws(CommandError) in
             guard let status = try hosts.allHosts().first(where: { $0.hostStatus.host == own })?.hostStatus

@@ -55,7 +55,7 @@ package struct VolumeRestoration {
         for volume in volumes {
             let hosts: DomainHosts =
                 try VolumeRecovery.groupWithLiveHome(volume, paths)?.1 ?? DomainHosts(own: runner)
-            guard let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }) else {
+            guard let group = try hosts.volumeGroups().first(where: { $0.volumes.contains(volume) }) else {
                 continue
             }
             let idle: [String] =
@@ -65,13 +65,14 @@ package struct VolumeRestoration {
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
             pauses.append(pause)
             for name in pause.names {
-                Notices.send("mesh: stopping \(name) during the restore, because its data is restored too\n")
+                UserNotices.send(
+                    "mesh: stopping \(name) during the restore, because its data is restored too\n")
             }
             if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
-                Notices.send("mesh: if this command is interrupted, run it again\n")
+                UserNotices.send("mesh: if this command is interrupted, run it again\n")
             }
             try pause.begin()
-            try hosts.waitUntilEnded(pause.names)
+            try hosts.waitUntilInstancesExit(pause.names)
         }
     }
 
@@ -248,7 +249,8 @@ package struct VolumeRestoration {
     }
 
     private mutating func restoreFromLocalCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
-        guard var record = VolumeRecords(paths: paths).copies(of: [volume.qualifiedName]).first else {
+        guard var record = VolumeRecords(paths: paths).copyRecords(containing: [volume.qualifiedName]).first
+        else {
             throw CommandError(
                 "this host has no copy of \(volume.qualifiedName)",
                 fix: "specify an archive created by mesh volume backup",

@@ -17,7 +17,7 @@ package enum VolumeSplitResolution {
     package static func run(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws {
         let group: VolumeGroup = try connectedGroup(split, hosts)
         try validate(group, of: split, on: host, hosts)
-        try group.rehome(on: host, hosts)
+        try group.setHomeHost(host, hosts)
         // The chosen host may block its volumes because of a copy from a home host that the user has just rejected. Wait to see
         // whether it does.
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
@@ -36,7 +36,7 @@ package enum VolumeSplitResolution {
     package static func connectedGroup(_ split: VolumeSplit, _ hosts: DomainHosts) throws(CommandError)
         -> VolumeGroup
     {
-        var rest: [VolumeGroup] = try hosts.groups()
+        var rest: [VolumeGroup] = try hosts.volumeGroups()
         var members: [VolumeGroup.Member] = []
         var volumes: Set<String> = [split.volume]
         while let index = rest.firstIndex(where: { !volumes.isDisjoint(with: $0.volumes) }) {

@@ -13,7 +13,7 @@ struct BindLocation {
     private let record: String
 
     init(_ volume: ManagedVolume, _ paths: MeshPaths) {
-        record = LineageRecords(paths: paths).parentLink(of: volume.qualifiedName)
+        record = LineageRecords(paths: paths).bindParentSymlinkPath(of: volume.qualifiedName)
     }
 
     private var recordedParent: String? { ManagedVolume.target(ofLink: record) }
@@ -35,7 +35,9 @@ struct BindLocation {
         _ = symlink(parent, record)
     }
 
-    private static func parent(of path: String) -> String { FilePath.resolved(FilePath.directory(of: path)) }
+    private static func parent(of path: String) -> String {
+        FilePath.resolvingSymlinks(FilePath.directory(of: path))
+    }
 
     /// Returns whether `path` passes through a broken symbolic link, whose target may be on a disk that isn't mounted.
     private static func hasBrokenLink(_ path: String) -> Bool {

@@ -17,7 +17,7 @@ package enum HostInventory {
 
     /// Returns a `HostStatus` that contains only this host's volumes and their records.
     static func localInventory(_ paths: MeshPaths) -> HostStatus {
-        var status = HostStatus(host: ImageHost.ownName(paths) ?? "", begun: 0)
+        var status = HostStatus(host: ImageServerWorkload.localHostName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
         status.details.lineages = LineageRecords(paths: paths).all
         status.details.volumeRecords = VolumeRecords(paths: paths).all.map { stored in

@@ -42,7 +42,7 @@ package enum MarkerAttribute {
             marker: found.flatMap { try? VolumeIdentityMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
         // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
-        sighting.disks = MountTable.mountPoints(within: FilePath.resolved(path)).filter {
+        sighting.disks = MountTable.mountPoints(within: FilePath.resolvingSymlinks(path)).filter {
             !$0.isEmpty && !$0.contains("/.zfs/")
         }
         return sighting
@@ -67,7 +67,7 @@ package enum MarkerAttribute {
 
     private static func runInUserNamespace(_ words: [String]) throws(CommandError) -> [UInt8]? {
         guard geteuid() != 0 else { return nil }
-        let run = try UserNamespaceRun.run([try ProgramSearch.requireMeshProgram(), subcommand] + words)
+        let run = try UserNamespaceCommands.run([try ProgramSearch.requireMeshProgram(), subcommand] + words)
         return run.hasSucceeded ? run.output : nil
     }
 

@@ -30,7 +30,7 @@ package struct VolumeExaminer {
         self.requests = requests
         self.paths = paths
         records = LineageRecords(paths: paths)
-        own = ImageHost.ownName(paths) ?? ""
+        own = ImageServerWorkload.localHostName(paths) ?? ""
         epoch = requests.map(\.epoch).max() ?? 0
     }
 
@@ -146,7 +146,7 @@ package struct VolumeExaminer {
     }
 
     /// Accepts the volumes' directories in their current state, so that their programs can start.
-    package func accept(_ acceptance: HostMessage.Acceptance) throws {
+    package func accept(_ acceptance: HostMessage.AcceptedVolumeScope) throws {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
             try records.withLock(volume) {

@@ -32,7 +32,7 @@ package struct BindPaths {
 
     /// Returns `path` in the form `./…` if it is inside the current directory, and otherwise unchanged.
     package static func displayPath(_ path: String) -> String {
-        let current: String = FilePath.resolved(".")
+        let current: String = FilePath.resolvingSymlinks(".")
         return current != "/" && path.hasPrefix(current + "/") ? "." + path.dropFirst(current.count) : path
     }
 
@@ -40,10 +40,12 @@ package struct BindPaths {
     ///
     /// - Parameter namespace: the namespace of the project in the current directory, which may not be the checkout that was applied.
     package func volume(at text: String, namespace: String?) -> String? {
-        let current: String = FilePath.resolved(".")
+        let current: String = FilePath.resolvingSymlinks(".")
         let path: String = MountRoles.absolutePath(text, in: current)
         let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }
-        let found: [String] = all.filter { FilePath.resolved($0.value) == FilePath.resolved(path) }.map(\.key)
+        let found: [String] = all.filter {
+            FilePath.resolvingSymlinks($0.value) == FilePath.resolvingSymlinks(path)
+        }.map(\.key)
         if let ofProject {
             // Prefer a volume whose directory matches, because the default name may belong to a bind mount in another of the
             // project's directories.

@@ -30,7 +30,7 @@ package enum ImageVolumes {
         let parent: String = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(parent, in: paths)
         guard !isInUse || device(of: former) == device(of: parent) else { return }
-        let moved = try UserNamespaceRun.run(["mv", "-T", "--", former, volume.directory])
+        let moved = try UserNamespaceCommands.run(["mv", "-T", "--", former, volume.directory])
         guard moved.hasSucceeded else {
             throw CommandError(
                 "cannot convert \(target) of \(owner) to the volume \(volume.name): "

@@ -12,7 +12,7 @@ extension MountRoles.HostContext {
     package init(_ hosts: [HostStatus], _ paths: MeshPaths) {
         self.init()
         stateDirectory = paths.state
-        host = ImageHost.ownName(paths) ?? ""
+        host = ImageServerWorkload.localHostName(paths) ?? ""
         storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
         var bindPaths: BindPaths?
         bindDirectory = { title in

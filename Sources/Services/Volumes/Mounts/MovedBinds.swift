@@ -12,7 +12,7 @@ package enum MovedBinds {
     /// - Parameter names: the workloads to report on, or nil for all.
     package static func unusedDirectoryMessages(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
         guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
-            let groups = try? hosts.groups()
+            let groups = try? hosts.volumeGroups()
         else { return [] }
         var lines: Set<String> = []
         for group in groups

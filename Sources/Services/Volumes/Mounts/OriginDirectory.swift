@@ -37,7 +37,7 @@ package enum OriginDirectory {
     ///
     /// - Returns: a message for each bind mount that was moved or failed to move.
     package static func restoreOriginalPaths(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
-        let own: String? = ImageHost.ownName(paths)
+        let own: String? = ImageServerWorkload.localHostName(paths)
         var origins: [String: String] = [:]
         for mount in group.mounts
         where mount.role == .data && (group.home.isEmpty || mount.origin?.host == own) {
@@ -62,13 +62,13 @@ package enum OriginDirectory {
             throw CommandError("the volume is in use by a program", fix: "stop the program first")
         }
         // Resolve symbolic links, because the user may have linked the path to a larger disk.
-        let real: String = FilePath.resolved(path)
+        let real: String = FilePath.resolvingSymlinks(path)
         var stale = "\(real).mesh-\(ManagedVolume.timestamp)"
         while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
             stale += "+"
         }
         var undelivered: String = ""
-        if let own = ImageHost.ownName(paths),
+        if let own = ImageServerWorkload.localHostName(paths),
             let user = try? WorkloadName(namespace: volume.namespace, name: "service"),
             case let bind = RelocatedBindMount(
                 volume: volume.qualifiedName, directory: path, home: own, workload: user),
@@ -80,7 +80,7 @@ package enum OriginDirectory {
         }
         let records = LineageRecords(paths: paths)
         try records.withLock(volume.qualifiedName) {
-            let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory, real, stale])
+            let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory, real, stale])
             guard run.hasSucceeded else {
                 throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
             }

@@ -33,7 +33,7 @@ final class LivePostgresCluster {
         scanVolumes()
         guard clusters.count == 1, others <= LivePostgresCluster.othersMaximum,
             let control = LivePostgresCluster.control(of: clusters[0]),
-            let directory = clusters[0].child("pg_wal")
+            let directory = clusters[0].openChild("pg_wal")
         else { return LogBatch(outcome: .unusable) }
         if control.identity != identity {
             identity = control.identity
@@ -43,7 +43,7 @@ final class LivePostgresCluster {
         segments = segments.filter { $0.key == control.name(ofSegment: start.page / control.segmentBytes) }
         let log = PostgresLog(control: control) { [unowned self] number in
             let name = control.name(ofSegment: number)
-            if segments[name] == nil { segments[name] = directory.child(name) }
+            if segments[name] == nil { segments[name] = directory.openChild(name) }
             return segments[name]
         }
         let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
@@ -62,8 +62,9 @@ final class LivePostgresCluster {
 
     private static func control(of cluster: SnapshotFile) -> PostgresControl? {
         PostgresControl(
-            control: cluster.child("global")?.child("pg_control")?.head(PostgresControl.bytesRead) ?? [],
-            pidFile: cluster.child("postmaster.pid")?.head(8_192) ?? [])
+            control: cluster.openChild("global")?.openChild("pg_control")?.readPrefix(
+                PostgresControl.bytesRead) ?? [],
+            pidFile: cluster.openChild("postmaster.pid")?.readPrefix(8_192) ?? [])
     }
 
     private func scanVolumes() {
@@ -76,7 +77,7 @@ final class LivePostgresCluster {
     }
 
     private func visit(_ file: SnapshotFile, depth: Int) {
-        if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
+        if file.openChild("global")?.openChild("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
         // Use the modification time for a volume's root, because writing its marker after each snapshot updates its change time.
@@ -87,7 +88,7 @@ final class LivePostgresCluster {
         guard status.st_mode & S_IFMT == S_IFDIR else { return }
         for name in (try? SnapshotScan.names(in: file.descriptor)) ?? []
         where others <= LivePostgresCluster.othersMaximum {
-            if let child = file.child(name) { visit(child, depth: depth + 1) }
+            if let child = file.openChild(name) { visit(child, depth: depth + 1) }
         }
     }
 

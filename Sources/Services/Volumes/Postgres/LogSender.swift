@@ -107,7 +107,7 @@ package struct LogSender {
     /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
     private func currentStateIfNeeded() throws -> (VolumeGroup, VolumeView)? {
         guard let domain = DomainHosts.connectIfSynced(paths),
-            let now = try domain.groups().first(where: {
+            let now = try domain.volumeGroups().first(where: {
                 $0.volumes == group.volumes && $0.home == group.home
             }), now.epoch == group.epoch
         else { return nil }

@@ -32,8 +32,8 @@ struct SnapshotPostgresCluster {
             let logDirectory = child("pg_wal", of: top),
             index.nodes[entries[logDirectory].node]?.type == S_IFDIR,
             let control = PostgresControl(
-                control: open(found[0])?.head(PostgresControl.bytesRead) ?? [],
-                pidFile: open(child("postmaster.pid", of: top))?.head(8_192) ?? [])
+                control: open(found[0])?.readPrefix(PostgresControl.bytesRead) ?? [],
+                pidFile: open(child("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
         else { return nil }
         var segments: [Int: SnapshotFile?] = [:]
         let log = PostgresLog(control: control) { number in
@@ -66,7 +66,7 @@ struct SnapshotPostgresCluster {
             throw DiskSpace.writeError(path)
         }
         for start in stride(from: 0, to: files.count, by: 1_000) {
-            let run = try ToolRun.run(
+            let run = try ExternalToolRun.run(
                 ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
             guard run.hasSucceeded else {
                 throw CommandError(run.errorOutput, fix: "check free disk space")

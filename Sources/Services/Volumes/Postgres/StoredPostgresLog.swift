@@ -42,7 +42,7 @@ package struct StoredPostgresLog {
     var position: LogPosition { state?.end ?? LogPosition() }
 
     private var record: VolumeRecord? {
-        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+        VolumeRecords(paths: paths).copyRecords(containing: volumes).first { $0.volumes == volumes }
     }
 
     private var state: State? {
@@ -176,7 +176,7 @@ package struct StoredPostgresLog {
             })
         else { return }
         let draft: String = store.directory + "/later"
-        _ = try UserNamespaceRun.removeTrees([draft])
+        _ = try UserNamespaceCommands.removeTrees([draft])
         guard let cluster = try original.duplicate(into: draft) else { return }
         try write(state, into: cluster)
         let place: String = volume.setAsidePath(of: source, suffix: ManagedVolume.laterWritesSuffix, paths)
@@ -232,7 +232,7 @@ package struct StoredPostgresLog {
         var lineages: [String: VolumeLineage] = [:]
         while true {
             do {
-                let volumes = VolumeRecords(paths: paths).copies(of: [volume]).first?.volumes
+                let volumes = VolumeRecords(paths: paths).copyRecords(containing: [volume]).first?.volumes
                 let log = try volumes.map { try StoredPostgresLog(of: $0, paths) }
                 guard let log, let record = log.record, record.source == link.peer.host,
                     link.peer.mayRun(record.workloads)

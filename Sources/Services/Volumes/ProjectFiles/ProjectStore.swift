@@ -72,7 +72,7 @@ package struct ProjectStore {
             + FileBytes.entryNames(inDirectory: paths.managedDirectory).flatMap { namespace in
                 let directory: String = "\(paths.managedDirectory)/\(namespace)"
                 return FileBytes.entryNames(inDirectory: directory).filter { $0.contains(".") }.compactMap {
-                    WorkloadSpec.stored(in: "\(directory)/\($0)")
+                    WorkloadSpec.storedSpec(in: "\(directory)/\($0)")
                 }
             }
     }

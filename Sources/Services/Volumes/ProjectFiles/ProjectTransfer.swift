@@ -27,7 +27,9 @@ package struct ProjectTransfer {
 
     /// Returns the other reachable hosts whose release supports project files.
     private func eligibleHosts() throws -> [HostStatus] {
-        guard let domain = DomainHosts.connectIfSynced(paths), let own = ImageHost.ownName(paths) else {
+        guard let domain = DomainHosts.connectIfSynced(paths),
+            let own = ImageServerWorkload.localHostName(paths)
+        else {
             return []
         }
         return try domain.allHosts().filter(\.isAlive).map(\.hostStatus).filter {
@@ -35,9 +37,9 @@ package struct ProjectTransfer {
         }
     }
 
-    private func link(to host: String, by socket: HostSocket) throws -> HostLink {
+    private func link(to host: String, by socket: HostAgentSocketProvider) throws -> HostLink {
         try HostLink(
-            try socket.dial(host, milliseconds: ProjectTransfer.connectMilliseconds, insists: true), to: host,
+            try socket.dial(host, milliseconds: ProjectTransfer.connectMilliseconds, retries: true), to: host,
             paths)
     }
 
@@ -105,7 +107,7 @@ package struct ProjectTransfer {
         var missing: Set<String> = digests.filter { !store.has($0) }
         let hosts: [String] = missing.isEmpty ? [] : try eligibleHosts().map(\.host)
         guard !hosts.isEmpty else { return missing }
-        let socket = try HostSocket(calling: hosts, paths)
+        let socket = try HostAgentSocketProvider(calling: hosts, paths)
         for host in hosts where !missing.isEmpty {
             guard let link = try? link(to: host, by: socket) else { continue }
             for digest in missing {
@@ -139,7 +141,7 @@ package struct ProjectTransfer {
                 : try eligibleHosts().filter { !isForManagers || names.allSatisfy($0.details.mayDeploy) }.map(
                     \.host)
             guard !hosts.isEmpty else { return [] }
-            let socket = try HostSocket(calling: hosts, paths)
+            let socket = try HostAgentSocketProvider(calling: hosts, paths)
             var failures: [String] = []
             for host in hosts {
                 do { try offer(archives, over: try link(to: host, by: socket)) } catch {

@@ -88,6 +88,6 @@ package final class SnapshotStore {
     }
 
     package func remove() {
-        if FileStatus(directory) != nil { _ = try? UserNamespaceRun.removeTrees([directory]) }
+        if FileStatus(directory) != nil { _ = try? UserNamespaceCommands.removeTrees([directory]) }
     }
 }

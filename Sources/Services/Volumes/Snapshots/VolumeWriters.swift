@@ -20,7 +20,7 @@ package struct VolumeWriters: Equatable {
     ///   - withReaders: whether to include instances that mount the volumes read-only.
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
         let origins: [String] = volumes.compactMap { ManagedVolume($0, in: paths).linkTarget }.map(
-            FilePath.resolved)
+            FilePath.resolvingSymlinks)
         for name in FileBytes.entryNames(inDirectory: paths.instancesDirectory) {
             let directory = "\(paths.instancesDirectory)/\(name)"
             guard let record = try? FileContent.read(directory + "/launch", atMost: 4_096),
@@ -31,7 +31,7 @@ package struct VolumeWriters: Equatable {
             else { continue }
             guard !configuration.images.isEmpty, access("\(directory)/\(MeshPaths.drainingName)", F_OK) != 0
             else { continue }
-            let spec: WorkloadSpec? = WorkloadSpec.stored(configuration.workload, in: paths)
+            let spec: WorkloadSpec? = WorkloadSpec.storedSpec(of: configuration.workload, in: paths)
             let redirected: [Mount] = spec?.mounts.filter(\.isBackedByImplicitVolume) ?? []
             let mounted: [String] =
                 configuration.namedVolumes { withReaders || !$0.isReadOnly }
@@ -45,7 +45,7 @@ package struct VolumeWriters: Equatable {
                     guard case .path(let path) = volume.source, withReaders || !volume.isReadOnly,
                         path.hasPrefix("/"), path != "/"
                     else { return false }
-                    return origins.contains(where: FilePath.resolved(path).overlaps(path:))
+                    return origins.contains(where: FilePath.resolvingSymlinks(path).overlaps(path:))
                 }
             // Check the launch file's lock, which a launcher holds for as long as it runs.
             if isAtOrigin || mounted.contains(where: volumes.contains),

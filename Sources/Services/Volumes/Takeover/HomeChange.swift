@@ -14,12 +14,12 @@ package enum HomeChange {
     /// acted first.
     package static func takeOver(_ job: VolumeJob, by host: String, _ paths: MeshPaths) throws -> String? {
         guard let hosts = DomainHosts.connectIfSynced(paths),
-            let group = try hosts.groups().first(where: job.isFor),
+            let group = try hosts.volumeGroups().first(where: job.isFor),
             let copy = try hosts.volumeView().failoverCopy(of: group), copy.host == host
         else { return nil }
         if let held = copy.held { try LostHostFailover.adopt(held, of: group, on: host, paths, tries: 1) }
-        guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
-        try group.rehome(on: host, hosts)
+        guard let group = try hosts.volumeGroups().first(where: job.isFor) else { return nil }
+        try group.setHomeHost(host, hosts)
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
@@ -28,7 +28,7 @@ package enum HomeChange {
     package static func regroup(_ job: VolumeJob, by keys: [WorkloadName: String], _ paths: MeshPaths) throws
     {
         guard let hosts = DomainHosts.connectIfSynced(paths), let signer = hosts.key,
-            try hosts.groups().contains(where: job.isFor)
+            try hosts.volumeGroups().contains(where: job.isFor)
         else { return }
         for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
             guard var order = try hosts.order(of: name), !order.isPause,
@@ -39,16 +39,16 @@ package enum HomeChange {
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
-            _ = try hosts.ask(.place(signer.signedAgain(order)))
+            _ = try hosts.sendToRunner(.place(signer.orderSignedAgain(order)))
             // Resubmit the real previous order, because a rollback needs it. The runner would otherwise treat the order that was
             // just replaced as the previous one.
-            _ = try hosts.ask(.placeFormer(signer.signedAgain(former)))
+            _ = try hosts.sendToRunner(.placeFormer(signer.orderSignedAgain(former)))
         }
     }
 
     package static func repair(_ job: VolumeJob, home: String, _ paths: MeshPaths) throws -> String? {
         guard let hosts = DomainHosts.connectIfSynced(paths),
-            let first = try hosts.groups().first(where: job.isFor)
+            let first = try hosts.volumeGroups().first(where: job.isFor)
         else { return nil }
         // Without a failover lease, verify that the new home host may run the service. This job rests on a single host status,
         // and any host can write a status.
@@ -58,8 +58,8 @@ package enum HomeChange {
                     + "so the service was not moved",
                 fix: "inspect that host")
         }
-        guard let group = try hosts.groups().first(where: job.isFor) else { return nil }
-        try group.rehome(on: home, hosts)
+        guard let group = try hosts.volumeGroups().first(where: job.isFor) else { return nil }
+        try group.setHomeHost(home, hosts)
         return home == group.home
             ? "\(group.title) stays on \(home), and any other home host sets its data aside"
             : "\(group.title) continues with its newest data, on \(home)"

@@ -68,7 +68,7 @@ extension DomainWorld {
         type(title, as: kind, on: host) { _ in
             var executor = PlanExecutor(MeshDirectories())
             try executor.run(intent)
-            Notices.send(executor.output(json: false).warning)
+            UserNotices.send(executor.output(json: false).warning)
         }
     }
 
@@ -97,18 +97,18 @@ extension DomainWorld {
     func set(_ name: String, to duty: HostStatus.SchedulingStatus, on host: DomainMachine) -> SimulatedProcess
     {
         type("hosts \(duty.rawValue) \(name)", as: duty == .drained ? .move : .command, on: host) { hosts in
-            try hosts.changeHost(name) { $0.duty = duty.rawValue }
+            try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }
             sleep(1)
-            if try HostDuty.isAlive(name, hosts) { _ = try HomeHostDrain.drain(name, hosts) }
+            if try HostStatusLookup.isAlive(name, hosts) { _ = try HomeHostDrain.drain(name, hosts) }
         }
     }
 
     func label(_ name: String, on host: DomainMachine) {
         let label: String = "label-\(nextNumber())"
         type("hosts label \(name) \(label)=1", as: .label, on: host) { hosts in
-            try HostDuty.requireKnown(name, hosts)
-            try hosts.changeHost(name) { $0.labels[label] = "1" }
+            try HostStatusLookup.requireKnownHost(name, hosts)
+            try hosts.changeHostSettings(name) { $0.labels[label] = "1" }
         }
     }
 
@@ -127,7 +127,7 @@ extension DomainWorld {
             let lost = try LostHostFailover(
                 name, empty: pairs.filter { $0.0 == nil }.map(\.1),
                 accepted: pairs.compactMap { age, workload in age.map { ($0, workload) } }, hosts)
-            Notices.send(try lost.declareLost(isConfirmed: confirms, hosts).failures)
+            UserNotices.send(try lost.declareLost(isConfirmed: confirms, hosts).failures)
         }
     }
 
@@ -145,7 +145,7 @@ extension DomainWorld {
         }
         let keyID: [UInt8] = knownHost(other.index, joins: other.joins).issuerKeyID
         let removal: SimulatedProcess = type("hosts remove \(other.name)", on: host) { hosts in
-            try hosts.changeHost(other.name, keyID: keyID) {
+            try hosts.changeHostSettings(other.name, keyID: keyID) {
                 ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
             }
         }
@@ -158,16 +158,16 @@ extension DomainWorld {
     @discardableResult
     func move(_ volume: String, to target: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
-            let group: VolumeGroup = try hosts.group(withVolume: volume)
+            let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
             guard group.copyCandidates(among: try hosts.allHosts()).contains(target) else { return }
-            Notices.send(try GroupMove(group, to: target, hosts).perform().text)
+            UserNotices.send(try GroupMove(group, to: target, hosts).perform().text)
         }
     }
 
     @discardableResult
     func accept(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume accept \(volume)", as: .acceptance, on: host) { [unowned self] hosts in
-            let group: VolumeGroup = try hosts.group(withVolume: volume)
+            let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
             guard try BlockedVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
             try VolumeRecovery.accept(group, hosts)
             count(.acceptance)
@@ -189,7 +189,7 @@ extension DomainWorld {
     @discardableResult
     func backUp(on host: DomainMachine) -> SimulatedProcess {
         type("volume backup", on: host) { hosts in
-            for group in try hosts.groups() where group.home == host.name {
+            for group in try hosts.volumeGroups() where group.home == host.name {
                 try ScheduledBackup(group, DomainWorld.paths)?.run(isForced: true)
             }
         }

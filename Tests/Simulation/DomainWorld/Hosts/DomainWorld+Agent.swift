@@ -22,7 +22,9 @@ extension DomainWorld {
         let agent: SimulatedProcess = start("agent", on: host, origin: .init(.other, at: time)) {
             [unowned self] process in
             var jobs = VolumeJobs(DomainWorld.paths)
-            let (state, watch): (AgentState, RevisionWatch) = (AgentState(), RevisionWatch(DomainWorld.paths))
+            let (state, watch): (AgentState, RunnerStateWatcher) = (
+                AgentState(), RunnerStateWatcher(DomainWorld.paths)
+            )
             while !process.isKilled {
                 let reconciledAt: MonotonicTime = scheduleTime
                 state.hasFinishedJob = false
@@ -47,7 +49,7 @@ extension DomainWorld {
     private func reconcile(_ jobs: inout VolumeJobs, _ state: AgentState, as agent: SimulatedProcess) throws {
         let domain: DomainHosts? = DomainHosts.connectIfSynced(DomainWorld.paths)
         let wanted: [AgentJob] = jobs.desiredJobs(
-            for: try domain?.groups() ?? [], domain, try domain?.volumeView())
+            for: try domain?.volumeGroups() ?? [], domain, try domain?.volumeView())
         guard !agent.isKilled else { return }
         agent.outside { for job in wanted { start(job, state, of: agent) } }
     }
@@ -78,7 +80,7 @@ extension DomainWorld {
 
     static func exitCode(of work: () throws -> Void) -> Int32 {
         do { try work() } catch {
-            Notices.send("fails: \(CommandError(error))")
+            UserNotices.send("fails: \(CommandError(error))")
             return 1
         }
         return 0
@@ -91,7 +93,7 @@ extension DomainWorld {
         let process = SimulatedProcess(
             "set-up", on: hosts[0], origin: .init(.other, at: 0), in: self, body: nil)
         process.files = [:]
-        process.enter { SharedCaller(DomainWorld.paths).prepareForkedJob() }
+        process.enter { SharedHostDialer(DomainWorld.paths).prepareForkedJob() }
         precondition(Array(process.files.keys) == [SimulatedProcess.agentDescriptor])
     }
 

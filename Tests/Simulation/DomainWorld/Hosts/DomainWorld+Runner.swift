@@ -36,7 +36,7 @@ extension DomainWorld {
         host.runnerProcess = process
         start("the join", on: host, origin: .init(.other, at: time)) { process in
             process.wait(milliseconds: 5_000) { host.runner != nil }
-            return DomainWorld.exitCode { _ = try RunnerClient(DomainWorld.paths)?.ask(.takePart) }
+            return DomainWorld.exitCode { _ = try RunnerClient(DomainWorld.paths)?.sendRequest(.takePart) }
         }
     }
 

@@ -12,7 +12,7 @@ import HostSupport
 import InterceptedCalls
 
 final class SimulatedProcess: @unchecked Sendable {
-    /// The descriptor by which every process reaches its agent's `SharedCaller`.
+    /// The descriptor by which every process reaches its agent's `SharedHostDialer`.
     static let agentDescriptor: Int32 = 4
 
     unowned let world: DomainWorld
@@ -103,7 +103,7 @@ final class SimulatedProcess: @unchecked Sendable {
         if let body = body.take() {
             guard !isKilled else { return end(code: 137) }
             thread = ProcessThread.idle { [self] in
-                let code: Int32 = Notices.deliver(to: { text in self.outside { self.say(text) } }) {
+                let code: Int32 = UserNotices.withReceiver({ text in self.outside { self.say(text) } }) {
                     enter { body(self) }
                 }
                 end(code: code)

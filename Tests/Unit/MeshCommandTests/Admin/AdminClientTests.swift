@@ -19,7 +19,7 @@ import Testing
         #expect(answers[1] == .success(AdminAnswer(status: 409, body: Array(text.utf8))))
         #expect(answers[2] == .success(AdminAnswer(status: 200, body: [])))
         #expect(sidecar.body(of: "POST /b") == [1, 2])
-        let toTheEnd = AdminAnswer.read(Array("HTTP/1.0 200 OK\r\n\r\nall".utf8), isEnd: true)
+        let toTheEnd = AdminAnswer.parse(Array("HTTP/1.0 200 OK\r\n\r\nall".utf8), isEndOfStream: true)
         #expect(toTheEnd == .complete(AdminAnswer(status: 200, body: Array("all".utf8))))
     }
 
@@ -32,7 +32,7 @@ import Testing
         // The last chunk's line says that it is the end; what follows it is nothing.
         let enough = whole.count - 2
         for count in 0..<whole.count {
-            let reading = AdminAnswer.read(Array(whole[..<count]), isEnd: false)
+            let reading = AdminAnswer.parse(Array(whole[..<count]), isEndOfStream: false)
             #expect(reading == (count >= enough ? .complete(expected) : .incomplete), "\(count)")
         }
     }
@@ -48,7 +48,7 @@ import Testing
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-3\r\nabc",
         ])
     func refuses(text: String) {
-        #expect(AdminAnswer.read(Array(text.utf8), isEnd: true) == .malformed)
+        #expect(AdminAnswer.parse(Array(text.utf8), isEndOfStream: true) == .malformed)
     }
 
     @Test("no damage to an answer ends the process")
@@ -61,7 +61,7 @@ import Testing
             for _ in 0...Int(random.next() % 4) {
                 bytes[Int(random.next() % UInt64(bytes.count))] = UInt8(truncatingIfNeeded: random.next())
             }
-            _ = AdminAnswer.read(bytes, isEnd: random.next() % 2 == 0)
+            _ = AdminAnswer.parse(bytes, isEndOfStream: random.next() % 2 == 0)
         }
     }
 

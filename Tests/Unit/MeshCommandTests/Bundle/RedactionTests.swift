@@ -29,7 +29,7 @@ import Testing
             (#"["app", "--admin-key", "ak999"]"#, "ak999"), ("curl -u admin:cur333 http://db", "cur333"),
         ])
     func secrets(_ line: String, _ secret: String) {
-        let (text, count) = Redaction.apply(line)
+        let (text, count) = Redaction.redactText(line)
         #expect(!text.contains(secret), "\(text)")
         #expect(text.contains(Redaction.mark) && count > 0)
     }
@@ -52,7 +52,7 @@ import Testing
         func text(_ words: [String]) -> String {
             "\(JSON.object(["workload": .text("web"), "command": .list(words.map { .text($0) }), "ready": .bool(true)]))\n"
         }
-        let (clean, count) = Redaction.apply(configuration: text(command))
+        let (clean, count) = Redaction.redactConfiguration(text(command))
         #expect(clean == text(kept) && count == kept.count { $0.hasSuffix("[redacted]") })
     }
 
@@ -65,9 +65,9 @@ import Testing
             -----END EC PRIVATE KEY-----
             after
             """
-        let (clean, count) = Redaction.apply(text)
+        let (clean, count) = Redaction.redactText(text)
         #expect(clean == "before\n[redacted] a private key\nafter" && count == 1)
-        #expect(!Redaction.apply("-----BEGIN PRIVATE KEY-----\nabc").text.contains("abc"))
+        #expect(!Redaction.redactText("-----BEGIN PRIVATE KEY-----\nabc").text.contains("abc"))
     }
 
     @Test(
@@ -84,15 +84,15 @@ import Testing
             "curl -u admin http://x",
         ])
     func plain(_ line: String) {
-        let (text, count) = Redaction.apply(line)
+        let (text, count) = Redaction.redactText(line)
         #expect(text == line && count == 0)
     }
 
     @Test("what was taken out once isn't counted again")
     func twice() {
-        let once = Redaction.apply("password=x1 --token y2y2\nplain\npostgres://a:b@c")
+        let once = Redaction.redactText("password=x1 --token y2y2\nplain\npostgres://a:b@c")
         #expect(once.count == 3)
-        let again = Redaction.apply(once.text)
+        let again = Redaction.redactText(once.text)
         #expect(again.text == once.text && again.count == 0)
     }
 }

@@ -47,13 +47,13 @@ import Workloads
 
     @Test("an env file has a size limit, and may have invalid UTF-8 only in comments")
     func text() throws {
-        #expect(try TextFileNormalizer.text(Array("A=1\r\nB=2\r".utf8), atMost: 9) == "A=1\nB=2\n")
+        #expect(try TextFileNormalizer.decodeText(Array("A=1\r\nB=2\r".utf8), atMost: 9) == "A=1\nB=2\n")
         #expect(throws: ConfigurationProblem.self) {
-            try TextFileNormalizer.text(Array("A=1".utf8), atMost: 2)
+            try TextFileNormalizer.decodeText(Array("A=1".utf8), atMost: 2)
         }
-        #expect(try TextFileNormalizer.text(Array("A=1 # ".utf8) + [0xFC], atMost: 9).hasPrefix("A=1"))
+        #expect(try TextFileNormalizer.decodeText(Array("A=1 # ".utf8) + [0xFC], atMost: 9).hasPrefix("A=1"))
         let error = #expect(throws: ConfigurationProblem.self) {
-            try TextFileNormalizer.text(Array("\nA=".utf8) + [0xFC], atMost: 9)
+            try TextFileNormalizer.decodeText(Array("\nA=".utf8) + [0xFC], atMost: 9)
         }
         #expect(error?.line == 2)
     }

@@ -28,14 +28,15 @@ import Workloads
         _ = try mesh.write(
             "cdiVersion: 0.5.0\nkind: vendor.example/gpu\ndevices: [{name: 0, containerEdits: {env: [LATER=1]}}]",
             to: "run/gpu.yaml")
-        let first = DeviceCatalog([mesh.directory + "/etc"])
-        let all = first.edits(of: ["vendor.example/gpu=all"])
+        let first = CDIDeviceCatalog([mesh.directory + "/etc"])
+        let all = first.containerEdits(forDevices: ["vendor.example/gpu=all"])
         #expect(all.nodes == [.init("/dev/gpu0", at: "/dev/gpu0"), .init("/dev/card1", at: "/dev/gpu1")])
         #expect(all.groups == [44] && all.environment == ["A=b"] && all.readOnlyMounts.count == 1)
         #expect(all.notes == ["the device's hook /bin/scrub isn't run"] && all.failure.isEmpty)
         #expect(CDIContainerEdits(canonical: all.encoded()) == all)
-        #expect(first.edits(of: ["other.example/gpu=0"]).failure.contains("broken.yaml:"))
-        let both = DeviceCatalog([mesh.directory + "/etc", mesh.directory + "/run"]).edits(of: ["gpu=0"])
+        #expect(first.containerEdits(forDevices: ["other.example/gpu=0"]).failure.contains("broken.yaml:"))
+        let both = CDIDeviceCatalog([mesh.directory + "/etc", mesh.directory + "/run"]).containerEdits(
+            forDevices: ["gpu=0"])
         #expect(both.environment == ["LATER=1"] && both.nodes.isEmpty)
     }
 
@@ -66,7 +67,9 @@ import Workloads
             "devices",
             { bytes in
                 var edits = CDIContainerEdits()
-                if let file = try? DeviceFile(bytes) { try? file.add(file.names, to: &edits) }
+                if let file = try? CDISpecFile(bytes) {
+                    try? file.addEdits(forDevices: file.names, to: &edits)
+                }
                 guard let device = try? HostDevice(parsing: String(decoding: bytes, as: UTF8.self)) else {
                     return
                 }

@@ -55,14 +55,15 @@ import Testing
 
     @Test("without a local port the first free one is used, and an explicit port that is taken is refused")
     func opened() throws {
-        let first = try OpenedPort(try ForwardedPort(parsing: "db:47311", namespace: "default"))
+        let first = try ForwardedPortListener(try ForwardedPort(parsing: "db:47311", namespace: "default"))
         defer { close(first.listener) }
-        let second = try OpenedPort(try ForwardedPort(parsing: "db:\(first.port)", namespace: "default"))
+        let second = try ForwardedPortListener(
+            try ForwardedPort(parsing: "db:\(first.port)", namespace: "default"))
         defer { close(second.listener) }
         #expect(first.port >= 47311 && second.port > first.port)
         #expect(second.endpointText == "127.0.0.1:\(second.port)")
         let taken = #expect(throws: CommandError.self) {
-            try OpenedPort(try ForwardedPort(parsing: "\(first.port):db:1", namespace: "default"))
+            try ForwardedPortListener(try ForwardedPort(parsing: "\(first.port):db:1", namespace: "default"))
         }
         #expect(taken?.description.contains("ss -lnp") == true)
     }

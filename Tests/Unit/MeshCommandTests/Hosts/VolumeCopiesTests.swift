@@ -87,10 +87,10 @@ struct VolumeCopiesTests {
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
         #expect(copies.acceptAgeArgument(of: copy) == typed)
-        #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: typed)))
-        #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: "1s")) == (seconds <= 1))
+        #expect(try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge(typed)))
+        #expect(try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge("1s")) == (seconds <= 1))
         #expect(throws: CommandError.self) {
-            try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: "soon"))
+            try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge("soon"))
         }
     }
 

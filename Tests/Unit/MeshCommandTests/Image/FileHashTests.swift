@@ -13,7 +13,7 @@ struct FileHashTests {
         try Data(bytes).write(to: file)
         defer { try? FileManager.default.removeItem(at: file) }
         let handle = try FileHandle(forReadingFrom: file)
-        #expect(FileHash.hexDigest(handle.fileDescriptor) == SHA256.hash(bytes).hex)
+        #expect(FileSHA256Hasher.hexDigest(handle.fileDescriptor) == SHA256.hash(bytes).hex)
         try handle.close()
     }
 }

@@ -208,10 +208,10 @@ import Workloads
         for (text, seconds) in [
             ("90s", 90), ("10m", 600), ("2h", 7200), ("7d", 604_800), ("365d", 31_536_000),
         ] {
-            #expect(try PolicyGrammar.duration(text) == .seconds(UInt64(seconds)))
+            #expect(try PolicyGrammar.parseDuration(text) == .seconds(UInt64(seconds)))
         }
         for text in ["", "s", "0s", "-1s", "1w", "366d", "1.5h", "1h30m", "٣s"] {
-            #expect(throws: ConfigurationError.self) { try PolicyGrammar.duration(text) }
+            #expect(throws: ConfigurationError.self) { try PolicyGrammar.parseDuration(text) }
         }
     }
 }

@@ -44,8 +44,8 @@ import Testing
     @Test("columns are aligned, numbers at their right, with nothing after the last")
     func table() {
         var table = Table(["NAME", ">COUNT", "NOTE"])
-        table.add(["a", "1", ""])
-        table.add(["longer", "1000", "x\u{7}"])
+        table.addRow(["a", "1", ""])
+        table.addRow(["longer", "1000", "x\u{7}"])
         #expect(table.text == "NAME    COUNT  NOTE\na           1\nlonger   1000  x?\n")
     }
 }

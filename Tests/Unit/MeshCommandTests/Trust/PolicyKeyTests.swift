@@ -18,7 +18,7 @@ import Workloads
         let make = try #require(
             Mesh.parseAsRoot(["trust", "init", "example.org", "--root", root]) as? TrustInit)
         _ = try make.makeOutput()
-        let bundle = try RootDirectory(path: root).bundle()
+        let bundle = try RootKeyDirectory(path: root).readTrustBundle()
         for directory in ["state", "state/trust"] { mkdir("\(mesh.directory)/\(directory)", 0o700) }
         try Data(bundle.encoded).write(to: URL(fileURLWithPath: mesh.paths.trustBundleFile))
         if rootHere {

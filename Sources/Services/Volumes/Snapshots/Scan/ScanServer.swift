@@ -79,7 +79,7 @@ struct ScanServer {
             if sources[1].isReady { return false }
             if sources[0].isReady { return true }
             guard sources[2].isReady else { continue }
-            watch?.drain()
+            watch?.readPendingEvents()
             // Sleep so that the kernel coalesces write events, and a busy program doesn't wake this process for each write.
             usleep(20_000)
         }

@@ -11,7 +11,7 @@ import SystemIO
 final class ScannedTree {
     final class Directory {
         var children: [[UInt8]: UInt64] = [:]
-        /// The directory's watch descriptor from `DirectoryWatch.add`, or -1.
+        /// The directory's watch descriptor from `DirectoryWatch.addWatch`, or -1.
         var watch: Int32 = -1
         /// Whether all the directory's entries have been visited since its watch was added.
         var isListed = false
@@ -145,7 +145,7 @@ final class ScannedTree {
     func forget(directory id: UInt64) throws {
         guard let directory = directories[id] else { return }
         for child in Array(directory.children.keys) { _ = try setEntry(child, in: id, is: nil) }
-        watch?.remove(directory.watch, of: id)
+        watch?.removeWatch(directory.watch, node: id)
         directories[id] = nil
     }
 

@@ -147,7 +147,7 @@ final class SnapshotScan {
             for directory in tree.directories.values { directory.watch = -1 }
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
-        mounts = try DirectoryWatch.mounts(of: places.values.sorted(), in: MountTable.current())
+        mounts = try DirectoryWatch.watchableMounts(of: places.values.sorted(), in: MountTable.current())
         // Also recheck the files that were open at the last pass. They may have been written and closed under a name that they no
         // longer have.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
@@ -201,7 +201,7 @@ final class SnapshotScan {
         if let deadline = pass.deadline, now >= deadline { throw DeadlineExceeded() }
         guard now >= drainAt else { return }
         drainAt = now + 20
-        tree.watch?.drain()
+        tree.watch?.readPendingEvents()
     }
 
     // MARK: Visiting a directory entry
@@ -267,8 +267,10 @@ final class SnapshotScan {
     /// the directory's watch has covered all changes.
     private func visitEntries(_ id: UInt64, _ file: Int32, pathBytes: Int) throws {
         let directory = tree.directory(id)
-        if let watch = tree.watch, case let added = try watch.add(file, as: id), added != directory.watch {
-            watch.remove(directory.watch, of: id)
+        if let watch = tree.watch, case let added = try watch.addWatch(for: file, node: id),
+            added != directory.watch
+        {
+            watch.removeWatch(directory.watch, node: id)
             (directory.watch, directory.isListed, directory.pass) = (added, false, 0)
         }
         guard directory.pass != number, visitsAll || !directory.isListed else { return }

@@ -166,7 +166,7 @@ struct CopyReceiver {
             let node = try new.node(file.id)?.node
             let target = try? SnapshotFile(SnapshotStore.file(file.id, in: store.directory), O_WRONLY)
             for block in file.blocks {
-                try target?.reserve(node?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
+                try target?.preallocate(node?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             }
         }
         try sync(pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), and: [journalFile])

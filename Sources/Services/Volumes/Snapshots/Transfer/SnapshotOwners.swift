@@ -82,6 +82,6 @@ struct SnapshotOwners: Equatable {
         do throws(FileError) { try FileBytes.create(trial, with: [], isDurable: false) } catch {
             throw WriteFailure.unwritable(trial, code: error.code)
         }
-        return try UserNamespaceRun.run(["chown", "+\(user):+\(group)", "--", trial]).hasSucceeded
+        return try UserNamespaceCommands.run(["chown", "+\(user):+\(group)", "--", trial]).hasSucceeded
     }
 }

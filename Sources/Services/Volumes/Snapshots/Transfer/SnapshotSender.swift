@@ -59,7 +59,7 @@ struct SnapshotSender {
                         if let line = progress.add(
                             block.count, at: MonotonicTime.millisecondsExcludingSuspend())
                         {
-                            Notices.send(line)
+                            UserNotices.send(line)
                         }
                     }
                 }

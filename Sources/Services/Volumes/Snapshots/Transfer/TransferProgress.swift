@@ -39,7 +39,7 @@ package struct TransferProgress {
         guard isWanted else { return try work() }
         // This is safe because a job runs on a single thread.
         nonisolated(unsafe) let link = link
-        return try Notices.deliver(to: { try? link.send(.notice($0)) }, during: work)
+        return try UserNotices.withReceiver({ try? link.send(.notice($0)) }, during: work)
     }
 }
 
@@ -51,7 +51,7 @@ extension HostLink {
         var answer = try request(
             .renew(volume: volume, to: host, isLast: isLast, wantsNotices: true, workloads: workloads))
         while case .notice(let text) = answer {
-            for line in text.split(separator: "\n") { Notices.send(Table.sanitized(String(line)) + "\n") }
+            for line in text.split(separator: "\n") { UserNotices.send(Table.sanitized(String(line)) + "\n") }
             answer = try self.receiveResponse()
         }
         return answer

@@ -6,7 +6,7 @@ import SystemIO
 import Workloads
 
 /// A connection to the runner that always has one pending `RunnerRequest.watch`, to wait for changes of the runner's state.
-package final class RevisionWatch {
+package final class RunnerStateWatcher {
     /// The connection; nil if the runner is of an earlier release, has too many watchers, or has exited.
     private var connection: FrameConnection?
 

@@ -8,7 +8,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-package struct PolicyLink: ~Copyable {
+package struct PolicyUploader: ~Copyable {
     private let client: NodeQuery
 
     /// Connects to the node. Fails if no node is running.
@@ -21,20 +21,20 @@ package struct PolicyLink: ~Copyable {
     ///
     /// - Returns: whether a running node has the policy.
     package static func send(_ policy: SignedPolicy, _ paths: MeshPaths) throws(CommandError) -> Bool {
-        if let link = try PolicyLink(paths) {
-            try link.transfer(over: policy)
+        if let link = try PolicyUploader(paths) {
+            try link.upload(policy)
             return true
         }
         try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
         // Try again, because a node that started meanwhile may have read the previous policy.
-        guard let link = try PolicyLink(paths) else { return false }
-        try link.transfer(over: policy)
+        guard let link = try PolicyUploader(paths) else { return false }
+        try link.upload(policy)
         return true
     }
 
     /// Announces the policy's head, serves the node's requests, and returns once the node announces the same head.
-    private func transfer(over policy: SignedPolicy) throws(CommandError) {
+    private func upload(_ policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 30_000
@@ -44,7 +44,8 @@ package struct PolicyLink: ~Copyable {
             case .message(.policy(.head(let head))) where head.epoch > policy.head.epoch:
                 throw CommandError(
                     "the node already has a newer policy, \(head)", fix: "review that policy and try again")
-            case .message(.policy(.request(policy.head, let offset))): send(policy, from: Int(offset))
+            case .message(.policy(.request(policy.head, let offset))):
+                sendParts(of: policy, from: Int(offset))
             case .message(.refused(let reason)):
                 throw CommandError("the node rejected the policy: \(reason)", fix: "nothing has changed")
             // Skip unrelated messages from the node.
@@ -58,7 +59,7 @@ package struct PolicyLink: ~Copyable {
             "timed out after 30 s waiting for the node to accept the policy", fix: "see its node.log")
     }
 
-    private func send(_ policy: SignedPolicy, from offset: Int) {
+    private func sendParts(of policy: SignedPolicy, from offset: Int) {
         let bytes = policy.encoded
         var start = offset
         for _ in 0..<Limits.policyPartsOfRequest where start < bytes.count {

@@ -12,7 +12,7 @@ import Glibc
 import HostSupport
 import SystemIO
 
-package final class InputOffer {
+package final class PeekedStandardInput {
     /// The environment variable that is set when `mesh` runs through ssh. Its value forms the marker that precedes each `Report`
     /// on standard error.
     package static let markerVariable: String = "MESH_INPUT_MARKER"
@@ -38,19 +38,21 @@ package final class InputOffer {
             [S_IFREG, S_IFIFO, S_IFSOCK].contains(status.st_mode & S_IFMT)
         else { return nil }
         type = status.st_mode & S_IFMT
-        marker = getenv(InputOffer.markerVariable).map { InputOffer.marker(String(cString: $0)) }
-        report(.supported)
+        marker = getenv(PeekedStandardInput.markerVariable).map {
+            PeekedStandardInput.reportMarker(String(cString: $0))
+        }
+        sendReport(.supported)
     }
 
-    static func marker(_ token: String) -> [UInt8] { [0] + token.utf8 }
+    static func reportMarker(_ token: String) -> [UInt8] { [0] + token.utf8 }
 
-    private func report(_ report: Report) {
+    private func sendReport(_ report: Report) {
         if let marker { _ = FileBytes.write(marker + [report.rawValue], to: STDERR_FILENO) }
     }
 
     /// Returns the first bytes without consuming them: empty at end of file, or nil if none have arrived yet.
     package func peek() -> [UInt8]? {
-        var buffer = [UInt8](repeating: 0, count: InputOffer.bytesMaximum)
+        var buffer = [UInt8](repeating: 0, count: PeekedStandardInput.bytesMaximum)
         var count: Int
         switch type {
         case S_IFREG: count = pread(STDIN_FILENO, &buffer, buffer.count, lseek(STDIN_FILENO, 0, SEEK_CUR))
@@ -72,13 +74,13 @@ package final class InputOffer {
     /// Consumes the offered bytes. Called once the program has read some of them.
     package func consumeOfferedBytes() {
         _ = FileBytes.read(STDIN_FILENO, upTo: offered ?? 0)
-        report(.read)
+        sendReport(.read)
     }
 
     /// Warns that standard input doesn't reach the program, unless the input is empty.
-    package func warnOfLoss(on host: String) {
+    package func warnOfUndeliveredInput(on host: String) {
         guard offered != 0, offered != nil || peek()?.isEmpty != true else { return }
-        Notices.send(
+        UserNotices.send(
             Table.sanitized(
                 "warning: the program gets no standard input, since \(host) runs an earlier release; add -i to pass it"
             )
@@ -98,7 +100,7 @@ package struct FirstReadDetector {
     }
 
     /// Returns whether the program has read any of the `written` bytes, and if so restores the pipe's usual capacity.
-    package func detectRead(of written: Int) -> Bool {
+    package func detectRead(bytesWritten written: Int) -> Bool {
         guard (0..<written).contains(Int(mesh_pipe_unread(pipe))) else { return false }
         mesh_pipe_resize(pipe, 1 << 16)
         return true

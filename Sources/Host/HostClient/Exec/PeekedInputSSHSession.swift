@@ -1,4 +1,4 @@
-// Runs ssh for `mesh exec` with an `InputOffer`. ssh would consume all of standard input, so it gets a pipe instead. The remote
+// Runs ssh for `mesh exec` with an `PeekedStandardInput`. ssh would consume all of standard input, so it gets a pipe instead. The remote
 // `mesh` reports the program's first read with a marker on standard error.
 
 import CLinuxShims
@@ -7,23 +7,23 @@ import HostSupport
 import Primitives
 import SystemIO
 
-package struct InputOfferSSHSession {
-    private let offer: InputOffer
+package struct PeekedInputSSHSession {
+    private let offer: PeekedStandardInput
     private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
     /// Buffered error output that may be the start of a marker.
     private var held: [UInt8] = []
     /// Whether the remote `mesh` supports offered input. An earlier release doesn't, and ignores the input.
     package private(set) var isSupported: Bool = false
 
-    package init(_ offer: InputOffer) { self.offer = offer }
+    package init(_ offer: PeekedStandardInput) { self.offer = offer }
 
     /// The environment variable that passes the marker to the remote `mesh`.
-    package var variable: String { "\(InputOffer.markerVariable)=\(token)" }
+    package var variable: String { "\(PeekedStandardInput.markerVariable)=\(token)" }
 
     /// Runs ssh, and returns its wait status.
-    package mutating func run(_ words: [String]) throws(CommandError) -> Int32 {
+    package mutating func runSSH(_ words: [String]) throws(CommandError) -> Int32 {
         let (input, errors) = (
-            try ProgramStreams.pipe(owner: geteuid()), try ProgramStreams.pipe(owner: geteuid())
+            try ProgramStreams.makePipe(owner: geteuid()), try ProgramStreams.makePipe(owner: geteuid())
         )
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
             dup2(input.0, STDIN_FILENO)
@@ -47,7 +47,7 @@ package struct InputOfferSSHSession {
             if !hasEnded, polled[1].isReady || polled[2].isReady { relay.transferBytes() }
             var buffer = [UInt8](repeating: 0, count: 65_536)
             while case let count = read(errors.0, &buffer, buffer.count), count > 0 {
-                if forwardErrorOutput(buffer[..<count]) { relay.acceptOffer() }
+                if forwardErrorOutput(buffer[..<count]) { relay.consumePeekedInput() }
                 if !hasEnded { break }
             }
         }
@@ -59,10 +59,10 @@ package struct InputOfferSSHSession {
     ///
     /// - Returns: whether a marker reported that the program has read its input.
     private mutating func forwardErrorOutput(_ bytes: ArraySlice<UInt8>) -> Bool {
-        let marker: [UInt8] = InputOffer.marker(token)
+        let marker: [UInt8] = PeekedStandardInput.reportMarker(token)
         var (output, hasRead): ([UInt8], Bool) = ([], false)
         for byte in bytes {
-            if held.count == marker.count, let report = InputOffer.Report(rawValue: byte) {
+            if held.count == marker.count, let report = PeekedStandardInput.Report(rawValue: byte) {
                 (held, isSupported, hasRead) = ([], true, hasRead || report == .read)
             } else if held.count < marker.count, byte == marker[held.count] {
                 held.append(byte)

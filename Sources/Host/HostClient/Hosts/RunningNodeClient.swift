@@ -9,16 +9,16 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-package struct RunningNode {
+package struct RunningNodeClient {
     private let paths: MeshPaths
 
     package init(_ directories: MeshDirectories) throws(CommandError) {
         paths = directories.paths
         if let client = try NodeQuery(paths) {
-            try RunningNode.reload(client)
+            try RunningNodeClient.reloadConfiguration(client)
             return
         }
-        if !NodeUnit(paths).start() { try RunningNode.start(directories) }
+        if !MeshNodeServiceUnit(paths).start() { try RunningNodeClient.spawnNode(directories) }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try NodeQuery(paths) == nil {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
@@ -29,7 +29,7 @@ package struct RunningNode {
         }
     }
 
-    private static func reload(_ client: borrowing NodeQuery) throws(CommandError) {
+    private static func reloadConfiguration(_ client: borrowing NodeQuery) throws(CommandError) {
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
@@ -44,7 +44,7 @@ package struct RunningNode {
     }
 
     /// Starts the node in its own session, with a clean environment and default limits, so that it doesn't depend on this process.
-    private static func start(_ directories: MeshDirectories) throws(CommandError) {
+    private static func spawnNode(_ directories: MeshDirectories) throws(CommandError) {
         // Pass on the directories that were given as command-line options.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
         if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
@@ -59,7 +59,7 @@ package struct RunningNode {
             processor_seconds: .max, processes: .max, nice: 0)
         mesh_take_standing(&standing)
         var start = ChildProcess([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
-        (start.group, start.variables) = (.ownSession, environment())
+        (start.group, start.variables) = (.ownSession, nodeEnvironment())
         guard start.spawn() != nil else {
             throw CommandError(
                 "cannot start \(program): \(errorText(errno))", fix: "check its permissions")
@@ -67,7 +67,7 @@ package struct RunningNode {
     }
 
     /// Returns the environment that mesh-launch gives a node: variables that locate directories and programs, and mesh's own.
-    private static func environment() -> [String] {
+    private static func nodeEnvironment() -> [String] {
         let kept = [
             "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
         ]
@@ -137,7 +137,7 @@ package struct RunningNode {
     }
 
     /// Returns whether the inviting host could connect back to this host, or nil if it hasn't reported that in time.
-    package func isReachable(within seconds: Int) throws(CommandError) -> Bool? {
+    package func waitForReachabilityResult(within seconds: Int) throws(CommandError) -> Bool? {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let isReachable = try status().isReachable { return isReachable }

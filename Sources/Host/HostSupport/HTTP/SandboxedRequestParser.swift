@@ -7,7 +7,7 @@ import Glibc
 import Primitives
 import SystemIO
 
-package enum ConfinedParser {
+package enum SandboxedRequestParser {
     /// The maximum size of the parser's result. It exceeds the request limit, because each byte of invalid UTF-8 in the request
     /// becomes a three-byte replacement character.
     private static let resultBytesMaximum: Int = 8 * HTTPRequest.bytesMaximum
@@ -19,15 +19,16 @@ package enum ConfinedParser {
     package static func readHead(
         from connection: Int32, atMost limit: Int, seconds: Int, _ parse: ([UInt8]) -> CBOR
     ) -> CBOR? {
-        let result: [UInt8]? = ForkedWork.result(atMost: resultBytesMaximum, seconds: seconds) { channel in
-            confine(keeping: connection, channel)
+        let result: [UInt8]? = ForkedWork.runInChildProcess(atMost: resultBytesMaximum, seconds: seconds) {
+            channel in
+            enterSandbox(keeping: connection, channel)
             let head = HTTPMessageHead.read(from: connection, atMost: limit)
             return (head.map { parse($0.lines) } ?? .null).encoded()
         }
         return result.flatMap { try? CBOR(canonical: $0) }
     }
 
-    private static func confine(keeping connection: Int32, _ channel: Int32) {
+    private static func enterSandbox(keeping connection: Int32, _ channel: Int32) {
         let last: Int32 = max(connection, channel, STDERR_FILENO)
         _ = mesh_close_range(UInt32(last + 1), .max)
         Confinement.logFailures(Confinement.confineParserProcess())

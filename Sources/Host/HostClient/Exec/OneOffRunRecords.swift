@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package struct RunRecords {
+package struct OneOffRunRecords {
     private let paths: MeshPaths
 
     package init(_ paths: MeshPaths) { self.paths = paths }
@@ -17,13 +17,13 @@ package struct RunRecords {
     package var directory: String { paths.state + "/runs" }
 
     /// Returns the path of the run record that belongs to a launcher's config file.
-    package static func file(beside configuration: String) -> String {
+    package static func recordPath(forConfigFile configuration: String) -> String {
         configuration.dropLast(".yaml".count) + ".json"
     }
 
-    package func runs(in namespace: String) -> [OneOffRun] { launches(in: namespace).map(\.run) }
+    package func runs(in namespace: String) -> [OneOffRun] { runsWithLauncherPIDs(in: namespace).map(\.run) }
 
-    private func launches(in namespace: String) -> [(run: OneOffRun, process: pid_t)] {
+    private func runsWithLauncherPIDs(in namespace: String) -> [(run: OneOffRun, process: pid_t)] {
         FileBytes.entryNames(inDirectory: directory).filter {
             $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml")
         }
@@ -31,7 +31,8 @@ package struct RunRecords {
             // Check that the process's arguments name the config, because the process ID may have been reused.
             guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
                 FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
-                let bytes = FileBytes.read(RunRecords.file(beside: "\(directory)/\(name)")),
+                let bytes = FileBytes.read(
+                    OneOffRunRecords.recordPath(forConfigFile: "\(directory)/\(name)")),
                 let run = JSON(parsing: bytes).flatMap(OneOffRun.init)
             else { return nil }
             return (run, process)
@@ -42,7 +43,7 @@ package struct RunRecords {
     package func stopRuns(_ ids: [String], in namespace: String, timeoutMilliseconds: Int)
         throws(CommandError)
     {
-        let processes: [(id: pid_t, handle: Int32)] = launches(in: namespace).filter {
+        let processes: [(id: pid_t, handle: Int32)] = runsWithLauncherPIDs(in: namespace).filter {
             ids.contains($0.run.id)
         }
         .map { ($0.process, mesh_pidfd_open($0.process)) }.filter { $0.1 >= 0 }
@@ -69,8 +70,8 @@ package struct RunRecords {
     /// Builds a query for the one-off runs of a namespace.
     ///
     /// - Parameter ended: the IDs of the runs to stop before responding.
-    package static func query(
-        about namespace: String, ending ended: [String] = [], timeoutMilliseconds: Int = 0
+    package static func makeRunsQuery(
+        about namespace: String, stopping ended: [String] = [], timeoutMilliseconds: Int = 0
     )
         -> HostQuery
     {
@@ -82,14 +83,16 @@ package struct RunRecords {
     /// Stops the runs that the query names, and returns the remaining runs that the caller may operate.
     ///
     /// - Parameter covers: returns whether the caller may operate a workload.
-    package func answer(_ query: HostQuery, covers: (String) -> Bool) throws(CommandError) -> JSON {
+    package func handleQuery(_ query: HostQuery, mayOperate covers: (String) -> Bool) throws(CommandError)
+        -> JSON
+    {
         let namespace: String = query.name ?? ""
-        func permitted() -> [OneOffRun] { runs(in: namespace).filter { covers($0.workload.description) } }
+        func permittedRuns() -> [OneOffRun] { runs(in: namespace).filter { covers($0.workload.description) } }
         let ended: [String] = query.details["end"].list.compactMap(\.text)
         try stopRuns(
-            permitted().map(\.id).filter(ended.contains), in: namespace,
+            permittedRuns().map(\.id).filter(ended.contains), in: namespace,
             timeoutMilliseconds: min(max(0, query.details["timeout"].integer ?? 0), 3_600_000))
-        return .list(permitted().map(\.json))
+        return .list(permittedRuns().map(\.json))
     }
 }
 

@@ -6,37 +6,37 @@ import Workloads
 
 extension MeshPaths {
     /// Returns the directories of the user who runs this process.
-    package static func current() -> MeshPaths { current(without: []) }
+    package static func current() -> MeshPaths { current(ignoringVariables: []) }
 
     /// Returns whether mesh's directories would differ without these environment variables, as they would in a systemd unit.
     package static func areOverridden(by variables: [String]) -> Bool {
-        current() != current(without: variables)
+        current() != current(ignoringVariables: variables)
     }
 
-    private static func current(without ignored: [String]) -> MeshPaths {
+    private static func current(ignoringVariables ignored: [String]) -> MeshPaths {
         let userID = geteuid()
         var paths = MeshPaths(
-            userID: userID, home: home(of: userID),
-            environment: { ignored.contains($0) ? nil : variable($0) },
+            userID: userID, home: homeDirectory(of: userID),
+            environment: { ignored.contains($0) ? nil : nonEmptyEnvironmentValue($0) },
             isUsable: { Directory.isPrivate($0, owner: userID) })
-        paths.findDomain()
+        paths.selectDomainDirectory()
         return paths
     }
 
     /// Selects the system-wide domain directory if these paths lead to the node that all users share.
-    mutating func findDomain() {
+    mutating func selectDomainDirectory() {
         if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
             domain = MeshPaths.systemDomain
         }
     }
 
-    private static func variable(_ name: String) -> String? {
+    private static func nonEmptyEnvironmentValue(_ name: String) -> String? {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
     /// Returns $HOME if the user owns that directory, otherwise the home directory from the user database.
-    private static func home(of userID: UInt32) -> String? {
-        if let home = variable("HOME"), FileStatus(home)?.owner == userID { return home }
+    private static func homeDirectory(of userID: UInt32) -> String? {
+        if let home = nonEmptyEnvironmentValue("HOME"), FileStatus(home)?.owner == userID { return home }
         guard let entry = getpwuid(userID), let directory = entry.pointee.pw_dir else { return nil }
         let home = String(cString: directory)
         return FileStatus(home)?.owner == userID ? home : nil
@@ -51,7 +51,7 @@ package func ownHostName() -> String {
     return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
 }
 
-package enum MeshEnvironment {
+package enum InsideWorkloadCheck {
     /// Whether this process runs inside a workload, which is detected by /etc/resolv.conf naming the mesh's resolver.
     package static var isInsideWorkload: Bool {
         WorkloadResolvConf.isWorkloadResolvConf(

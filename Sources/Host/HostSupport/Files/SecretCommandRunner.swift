@@ -9,7 +9,7 @@ import Synchronization
 import SystemIO
 import Workloads
 
-package enum SecretSources {
+package enum SecretCommandRunner {
     package static let bytesMaximum = 1 << 20
     /// The minimum length of a masked value. Masking shorter values, such as ports and `true`, would hide half of a message.
     private static let hiddenBytesMinimum = 6
@@ -51,7 +51,8 @@ package enum SecretSources {
     {
         let program = command.words[0]
         let search = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard ProgramSearch.find(program, directory: command.directory, searchPath: search) != nil else {
+        guard ProgramSearch.findExecutable(program, directory: command.directory, searchPath: search) != nil
+        else {
             throw CommandError(
                 "\(command.subject) needs the program \(program), which isn't installed",
                 fix: "install it; only this machine needs it (docs/guides/secrets.md)", exitCode: 2)

@@ -7,7 +7,7 @@ import Glibc
 import Identity
 import Primitives
 
-package struct FileHash {
+package struct FileSHA256Hasher {
     /// The declarations of SHA256_Init, SHA256_Update and SHA256_Final, whose ABI is stable within OpenSSL 3.
     private struct Libcrypto {
         typealias Start = @convention(c) (UnsafeMutableRawPointer) -> Int32
@@ -52,7 +52,7 @@ package struct FileHash {
 
     /// Hashes an open file from its start, without moving its offset.
     package static func hexDigest(_ file: Int32) -> String {
-        var hash: FileHash = FileHash()
+        var hash: FileSHA256Hasher = FileSHA256Hasher()
         var buffer: [UInt8] = [UInt8](repeating: 0, count: 1 << 18)
         var offset: off_t = 0
         while case let count = pread(file, &buffer, buffer.count, offset), count > 0 {

@@ -8,11 +8,11 @@ import Identity
 import Orders
 import Workloads
 
-package enum ImageHost {
+package enum ImageServerWorkload {
     package static let prefix = "images-"
 
     /// Returns the host name in this host's issuer certificate, or nil if there is no such certificate.
-    package static func ownName(_ paths: MeshPaths) -> String? {
+    package static func localHostName(_ paths: MeshPaths) -> String? {
         guard let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer, case .host(let host)? = issuer.subject
         else {
             return nil
@@ -23,7 +23,8 @@ package enum ImageHost {
     /// Starts the image server as a managed workload, unless that workload exists. Errors are ignored.
     package static func startServer(_ runner: RunnerClient) {
         let paths = runner.paths
-        guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
+        guard let host = localHostName(paths),
+            let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
             FileStatus(paths.managedWorkloadDirectory(name)) == nil,
             let program = ProgramSearch.findMeshProgram("mesh")
         else { return }
@@ -32,8 +33,8 @@ package enum ImageHost {
             return
         }
         var configuration = WorkloadConfiguration(workload: name)
-        configuration.command = [program, ImageHost.subcommand, blobs]
-        configuration.serves = [ServicePort(ImageHost.port, .tcp)]
+        configuration.command = [program, ImageServerWorkload.subcommand, blobs]
+        configuration.serves = [ServicePort(ImageServerWorkload.port, .tcp)]
         configuration.accepts = [
             .init(from: IdentityPattern(namespace: .exactly("mesh"), name: .exactly("image-pull")), ports: [])
         ]
@@ -42,11 +43,11 @@ package enum ImageHost {
             source: "mesh",
             directory: "/")
         spec.keepsLog = true
-        _ = try? runner.ask(.keep(spec.encoded(), restarts: false))
+        _ = try? runner.sendRequest(.keep(spec.encoded(), restarts: false))
     }
 
     /// Returns this host's managed image servers, under its current or any former name.
-    package static func managedServers(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
+    package static func managedImageServers(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
         try runner.listInstances().map(\.workload).filter {
             $0.namespace == "mesh" && $0.name.hasPrefix(prefix)
         }

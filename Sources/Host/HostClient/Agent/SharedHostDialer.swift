@@ -15,7 +15,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package final class SharedCaller {
+package final class SharedHostDialer {
     /// How long an unused workload is retained. This is longer than the interval between two copies of a volume.
     private static let idleMilliseconds: Int = 180_000
 
@@ -24,7 +24,7 @@ package final class SharedCaller {
     /// name without a socket reports a failure.
     package let requests: Int32
     private let jobsEnd: Int32
-    private var launch: ForwardLaunch?
+    private var launch: HelperLauncherProcess?
     private var hosts: Set<String> = []
     private var trust: TrustFiles?
     private var usedAt: Int = 0
@@ -47,12 +47,12 @@ package final class SharedCaller {
             return
         }
         defer { close(reply) }
-        releaseIfStale()
+        releaseWorkloadIfStale()
         if !hosts.contains(host) {
             let wanted: Set<String> = hosts.union([host])
-            release()
+            releaseWorkload()
             trust = try? TrustFiles(paths)
-            launch = try? HostSocket.launchCaller(of: wanted.sorted(), paths)
+            launch = try? HostAgentSocketProvider.launchDialingHelper(for: wanted.sorted(), paths)
             if launch != nil { hosts = wanted }
         }
         usedAt = MonotonicTime.millisecondsExcludingSuspend()
@@ -60,20 +60,20 @@ package final class SharedCaller {
         if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
 
-    package func releaseIfStale() {
+    package func releaseWorkloadIfStale() {
         guard let launch else { return }
         _ = launch.drainStandardError()
         let current: TrustFiles? = try? TrustFiles(paths)
         let hasEnded: Bool = Poll.pendingEvents(of: Poll.Source(launch.channel, events: 0)) != 0
         let isIdle: Bool =
-            MonotonicTime.millisecondsExcludingSuspend() - usedAt > SharedCaller.idleMilliseconds
+            MonotonicTime.millisecondsExcludingSuspend() - usedAt > SharedHostDialer.idleMilliseconds
         if hasEnded || isIdle || current?.bundle != trust?.bundle || current?.issuer != trust?.issuer {
-            release()
+            releaseWorkload()
         }
     }
 
     /// Closes the agent's references to the workload. The agent reaps the launcher with its other children.
-    private func release() {
+    private func releaseWorkload() {
         if let launch {
             close(launch.channel)
             close(launch.errorOutput)
@@ -84,13 +84,13 @@ package final class SharedCaller {
 
     /// Makes this process's links use the shared workload. Called in a newly forked job of the agent.
     package func prepareForkedJob() {
-        release()
+        releaseWorkload()
         close(requests)
-        CallerReference.agent = jobsEnd
+        WorkloadReference.agent = jobsEnd
     }
 
     /// A job's reference to the shared workload, which keeps it running for the lifetime of one link.
-    final class CallerReference {
+    final class WorkloadReference {
         /// The job's socket for requests to the agent; -1 outside the agent's jobs. Unsynchronized access is safe because each
         /// job has one thread.
         nonisolated(unsafe) fileprivate static var agent: Int32 = -1
@@ -102,11 +102,11 @@ package final class SharedCaller {
         /// workload.
         init?(for host: String) {
             self.host = host
-            guard CallerReference.agent >= 0, let (own, theirs) = Socket.pair(isBlocking: true) else {
+            guard WorkloadReference.agent >= 0, let (own, theirs) = Socket.pair(isBlocking: true) else {
                 return nil
             }
             defer { close(own) }
-            mesh_send(CallerReference.agent, host, host.utf8.count, [theirs], 1)
+            mesh_send(WorkloadReference.agent, host, host.utf8.count, [theirs], 1)
             close(theirs)
             var byte: UInt8 = 0
             var count: Int = 0
@@ -120,13 +120,13 @@ package final class SharedCaller {
 
         /// Connects to the host. Returns nil if the shared workload has exited or failed to start.
         func dial() throws -> Int32? {
-            do { return try HostSocket.dial(host, over: descriptors[0]) } catch {
+            do { return try HostAgentSocketProvider.dial(host, over: descriptors[0]) } catch {
                 if Poll.pendingEvents(of: Poll.Source(descriptors[0], events: 0)) != 0 { return nil }
                 throw error
             }
         }
 
         /// Reports a failed call to the agent, so that the next call to this host uses a new workload.
-        func reportFailure() { mesh_send(CallerReference.agent, host, host.utf8.count, nil, 0) }
+        func reportFailure() { mesh_send(WorkloadReference.agent, host, host.utf8.count, nil, 0) }
     }
 }

@@ -15,7 +15,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package final class HostCalls {
+package final class ConcurrentHostQueries {
     package enum Event {
         case bytes([UInt8])
         case done
@@ -37,7 +37,7 @@ package final class HostCalls {
 
     private let hosts: [String]
     private let paths: MeshPaths
-    private let socket: HostSocket
+    private let socket: HostAgentSocketProvider
     private var calls: [String: Call] = [:]
     private var living: (hosts: Set<String>?, at: Int) = (nil, .min)
     private var retriesAt = 0
@@ -45,7 +45,7 @@ package final class HostCalls {
     package init(_ hosts: [String], _ paths: MeshPaths) throws {
         self.hosts = hosts
         self.paths = paths
-        socket = try HostSocket(calling: hosts, paths)
+        socket = try HostAgentSocketProvider(calling: hosts, paths)
     }
 
     deinit { for host in hostsWithOpenCalls { closeCall(host) } }
@@ -55,19 +55,21 @@ package final class HostCalls {
 
     package func start(_ query: HostQuery, at host: String) {
         guard let (own, theirs) = try? FramedStream.pair() else { return }
-        let process: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) { relay(query, host, to: theirs) }
+        let process: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            relayResponses(to: query, from: host, over: theirs)
+        }
         close(theirs.descriptor)
         calls[host] = Call(process: process, stream: own)
     }
 
     /// Sends each host a query that has a single response, and returns the responses by host. Hosts that fail, or take more than
     /// 20 s, are omitted.
-    package func answers(to query: (String) -> HostQuery) -> [String: JSON] {
+    package func queryAllHosts(_ query: (String) -> HostQuery) -> [String: JSON] {
         for host in hosts { start(query(host), at: host) }
         var answers: [String: JSON] = [:]
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 20_000
         while !hostsWithOpenCalls.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
-            for case (let host, .bytes(let bytes)) in events(of: hostsWithOpenCalls) {
+            for case (let host, .bytes(let bytes)) in pollEvents(from: hostsWithOpenCalls) {
                 answers[host] = JSON(parsing: bytes)
             }
         }
@@ -84,7 +86,8 @@ package final class HostCalls {
     }
 
     /// Waits up to `milliseconds`, and returns at most one event for each host. A `done` or `failed` event closes the call.
-    package func events(of hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)] {
+    package func pollEvents(from hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)]
+    {
         let hosts = hosts.filter { calls[$0] != nil }
         var polled = hosts.map { Poll.Source.input(calls[$0]!.stream.descriptor) }
         Poll.wait(for: &polled, milliseconds: Int(milliseconds))
@@ -117,7 +120,8 @@ package final class HostCalls {
         guard let call = calls[host] else { return nil }
         let quiet = MonotonicTime.millisecondsExcludingSuspend() - call.heardAt
         let isSilent =
-            quiet > 2_000 && !isAlive(host) || quiet > HostCalls.timeoutMilliseconds && !call.isConnected
+            quiet > 2_000 && !isAlive(host)
+            || quiet > ConcurrentHostQueries.timeoutMilliseconds && !call.isConnected
         return isSilent ? .failed(.silence) : nil
     }
 
@@ -139,11 +143,12 @@ package final class HostCalls {
     }
 
     /// The body of the child process: sends the query to `host`, and forwards the responses to the parent.
-    private func relay(_ query: HostQuery, _ host: String, to parent: FramedStream) -> Never {
+    private func relayResponses(to query: HostQuery, from host: String, over parent: FramedStream) -> Never {
         do {
-            let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
+            let connection = try socket.dial(
+                host, milliseconds: ConcurrentHostQueries.timeoutMilliseconds, retries: true)
             let link = try HostLink(connection, to: host, paths)
-            link.stopWatchingPeer()
+            link.disablePeerLivenessCheck()
             try link.send(.query(query.encoded))
             try parent.send(HostMessage.more.encoded())
             while true {

@@ -6,15 +6,15 @@ import HostSupport
 import SystemIO
 import Workloads
 
-package struct DeviceCatalog {
+package struct CDIDeviceCatalog {
     private let directories: [String]
     /// The parsed CDI files. A later file overrides an earlier one.
-    private var files: [(path: String, content: DeviceFile)] = []
+    private var files: [(path: String, content: CDISpecFile)] = []
     /// Errors of unreadable files. They matter only if a device isn't found.
     private var problems: [String] = []
 
-    package static func run(_ names: [String]) -> Never {
-        let edits = DeviceCatalog(MeshPaths.current().deviceDirectories).edits(of: names)
+    package static func printEditsAndExit(_ names: [String]) -> Never {
+        let edits = CDIDeviceCatalog(MeshPaths.current().deviceDirectories).containerEdits(forDevices: names)
         exit((try? StandardOutput.write(edits.encoded())) == nil ? 1 : 0)
     }
 
@@ -26,7 +26,7 @@ package struct DeviceCatalog {
         where [".json", ".yaml", ".yml"].contains(where: path.hasSuffix) {
             do {
                 files.append(
-                    (path, try DeviceFile(try FileContent.read(path, atMost: DeviceFile.bytesMaximum))))
+                    (path, try CDISpecFile(try FileContent.read(path, atMost: CDISpecFile.bytesMaximum))))
             } catch let problem as ConfigurationProblem {
                 problems.append("\(path):\(problem.line): \(problem.error.what)")
             } catch {
@@ -35,21 +35,21 @@ package struct DeviceCatalog {
         }
     }
 
-    package func edits(of names: [String]) -> CDIContainerEdits {
+    package func containerEdits(forDevices names: [String]) -> CDIContainerEdits {
         var edits = CDIContainerEdits()
         var chosen: [Int: [String]] = [:]
         for text in names {
-            let found = devices(called: text)
+            let found = devices(matching: text)
             guard !found.isEmpty else { return CDIContainerEdits(failure: notFoundMessage(of: text)) }
             for (name, file) in found { chosen[file, default: []].append(name) }
         }
         for (index, names) in chosen.sorted(by: { $0.key < $1.key }) {
-            do { try files[index].content.add(names, to: &edits) } catch {
+            do { try files[index].content.addEdits(forDevices: names, to: &edits) } catch {
                 return CDIContainerEdits(failure: "\(files[index].path):\(error.line): \(error.error)")
             }
         }
-        edits.links += DeviceCatalog.libraryLinks(of: edits.readOnlyMounts)
-        DeviceCatalog.linkSystemLibraries(&edits)
+        edits.links += CDIDeviceCatalog.sonameSymlinks(for: edits.readOnlyMounts)
+        CDIDeviceCatalog.linkSystemLibraries(&edits)
         return edits
     }
 
@@ -71,7 +71,7 @@ package struct DeviceCatalog {
     }
 
     /// Returns the devices that match a CDI name. The name `all` means every device of a kind, unless a device has that name.
-    private func devices(called text: String) -> [(name: String, file: Int)] {
+    private func devices(matching text: String) -> [(name: String, file: Int)] {
         guard case .described(let wanted, let name)? = try? HostDevice(parsing: text) else { return [] }
         var kinds: [String: [String: Int]] = [:]
         for (index, file) in files.map(\.content).enumerated()
@@ -97,14 +97,14 @@ package struct DeviceCatalog {
 
     /// Returns the soname symlinks that ldconfig would create in the image, such as libcuda.so.1 for libcuda.so.550.78. A link is
     /// returned only if the host has the same link.
-    private static func libraryLinks(of mounts: [CDIContainerEdits.Mount]) -> [CDIContainerEdits.Mount] {
-        func split(_ path: String) -> (directory: String, name: String) {
+    private static func sonameSymlinks(for mounts: [CDIContainerEdits.Mount]) -> [CDIContainerEdits.Mount] {
+        func splitPath(_ path: String) -> (directory: String, name: String) {
             let slash = path.lastIndex(of: "/") ?? path.startIndex
             return (String(path[..<slash]), String(path[slash...].dropFirst()))
         }
         return mounts.compactMap { mount in
-            let source = split(mount.source)
-            let target = split(mount.target)
+            let source = splitPath(mount.source)
+            let target = splitPath(mount.target)
             let parts = source.name.split(separator: ".so.")
             guard parts.count == 2 else { return nil }
             // Try the likely sonames, which have a single version number.

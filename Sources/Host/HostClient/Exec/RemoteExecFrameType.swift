@@ -1,5 +1,5 @@
 /// The type byte that starts each frame exchanged with a program running on another host.
-package enum ProgramFrame: UInt8 {
+package enum RemoteExecFrameType: UInt8 {
     /// Data for standard input. An empty payload means end of file.
     case input
     case output
@@ -12,19 +12,19 @@ package enum ProgramFrame: UInt8 {
     case taken
     /// The program has exited. The payload is its wait(2) status, in two bytes.
     case end
-    /// The program has read from the input that was only offered (`InputOffer`).
+    /// The program has read from the input that was only offered (`PeekedStandardInput`).
     case read
 
     /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data fits into the
     /// connection's buffers, so the two ends can't deadlock.
     package static let (inputBytes, window) = (32 << 10, 4)
 
-    package func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }
+    package func encodeFrame(payload bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }
     package func frame(numbers: [UInt16]) -> [UInt8] {
-        with(numbers.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] })
+        encodeFrame(payload: numbers.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] })
     }
 
-    package static func number(_ index: Int, in frame: [UInt8]) -> UInt16 {
+    package static func payloadNumber(at index: Int, in frame: [UInt8]) -> UInt16 {
         frame.dropFirst(1 + 2 * index).prefix(2).reduce(0) { $0 << 8 | UInt16($1) }
     }
 }

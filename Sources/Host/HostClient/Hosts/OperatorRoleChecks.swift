@@ -6,11 +6,11 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-package enum OperatingHosts {
+package enum OperatorRoleChecks {
     /// Returns advice for a host that lacks an operator key or a policy key.
     ///
     /// - Parameter subcommand: the command that creates the key here, to be signed with the root key.
-    package static func advice(_ paths: MeshPaths, or subcommand: String) -> String {
+    package static func missingKeyAdvice(_ paths: MeshPaths, keyCommand subcommand: String) -> String {
         let domain = try? DomainManagers(paths)
         if let domain, domain.problem != nil { return domain.advice }
         let able = (domain?.hosts ?? []).filter {
@@ -19,17 +19,17 @@ package enum OperatingHosts {
         let here = able.filter(\.isHere)
         if here.isEmpty, let wayOut = domain?.takeoverAdvice { return wayOut }
         let key = "create a key here for the holder of the root key to sign: \(subcommand)"
-        guard let names = names(here.isEmpty ? able : here) else { return key }
+        guard let names = joinedHostNames(here.isEmpty ? able : here) else { return key }
         return "run this command on \(names)\(here.isEmpty ? " (currently unreachable)" : ""), or \(key)"
     }
 
-    private static func names(_ hosts: [KnownHost]) -> String? {
+    private static func joinedHostNames(_ hosts: [KnownHost]) -> String? {
         hosts.isEmpty ? nil : hosts.map(\.name).joined(separator: " or ")
     }
 
     /// Returns the `mesh check` findings about the domain's managers and operators. A healthy single-host domain has none.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        if let problem = HostMembership.problem(paths) { return [problem] }
+        if let problem = HostMembership.membershipProblem(paths) { return [problem] }
         guard let domain = try? DomainManagers(paths) else { return [] }
         if let wayOut = domain.takeoverAdvice {
             return [
@@ -39,10 +39,10 @@ package enum OperatingHosts {
             ]
         }
         guard domain.hosts.count > 1 else { return [] }
-        return participationFindings(paths) + managerFindings(of: domain) + unfinishedRemovals(domain)
+        return participationFindings(paths) + managerFindings(of: domain) + unfinishedRemovalFindings(domain)
     }
 
-    private static func unfinishedRemovals(_ domain: DomainManagers) -> [Finding] {
+    private static func unfinishedRemovalFindings(_ domain: DomainManagers) -> [Finding] {
         domain.roster.managers.filter { domain.revoked.contains($0.hostKeyID) }.map {
             .bad(
                 "managers",
@@ -56,7 +56,7 @@ package enum OperatingHosts {
     private static func participationFindings(_ paths: MeshPaths) -> [Finding] {
         guard DomainHosts.canJoinDeployments(paths),
             FileStatus(paths.managedWorkloadDirectory(.domainStore)) == nil,
-            let host = ImageHost.ownName(paths)
+            let host = ImageServerWorkload.localHostName(paths)
         else { return [] }
         return [
             .note(
@@ -68,7 +68,7 @@ package enum OperatingHosts {
     }
 
     private static func managerFindings(of domain: DomainManagers) -> [Finding] {
-        guard domain.files.bundle.isLocal else { return [operatorFinding(among: domain.hosts)] }
+        guard domain.files.bundle.isLocal else { return [operatorFinding(for: domain.hosts)] }
         let names = domain.hosts.filter(domain.isManagerHost).map(\.name)
         guard names.count < 2 else { return [.ok("managers", names.joined(separator: ", "))] }
         let first = names.first ?? "the first host"
@@ -82,7 +82,7 @@ package enum OperatingHosts {
     }
 
     /// Returns the finding about operator hosts, for a domain whose root key is stored offline.
-    private static func operatorFinding(among hosts: [KnownHost]) -> Finding {
+    private static func operatorFinding(for hosts: [KnownHost]) -> Finding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {
             return .ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")

@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 /// Sends requests about other hosts to this host's certificate issuer.
-package enum IssuerLink {
+package enum IssuerAdminClient {
     /// Sends a request to the issuer. Waits up to 5 s for the issuer's socket, because a new node already accepts connections
     /// while the issuer is still creating the first trust domain.
     package static func send(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {

@@ -8,7 +8,7 @@ import Orders
 import Placement
 import Workloads
 
-package struct PendingWorkload {
+package struct WaitingWorkload {
     package let workload: WorkloadName
     /// The only host that may run the workload; empty if any may.
     package let home: String
@@ -35,7 +35,7 @@ package struct PendingWorkload {
     ///
     /// - Parameter name: a single workload, or nil for all.
     package static func all(_ hosts: DomainHosts, of name: WorkloadName? = nil) throws(CommandError)
-        -> [PendingWorkload]
+        -> [WaitingWorkload]
     {
         let list = try hosts.placedWorkloads()
         let known = try hosts.allHosts()
@@ -45,13 +45,13 @@ package struct PendingWorkload {
             host.hostStatus.assignments.filter { host.isAlive || $0.value.hasFinishedRun }.keys
         }
         let running = Set(claims.map(\.workload))
-        var waiting: [PendingWorkload] = []
+        var waiting: [WaitingWorkload] = []
         for work in list.works
         where work.shouldRun && !running.contains(work.workload)
             && !IdentityPattern.meshOwn.matches(work.workload)
             && (name == nil || work.workload == name)
         {
-            waiting.append(try PendingWorkload(work, known, list, hosts))
+            waiting.append(try WaitingWorkload(work, known, list, hosts))
         }
         return try waiting
             + blockedOnHomeHost(hosts).filter {
@@ -60,23 +60,23 @@ package struct PendingWorkload {
     }
 
     /// Returns the services that their home host has accepted but doesn't start.
-    package static func blockedOnHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
-        var held: [PendingWorkload] = []
+    package static func blockedOnHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload] {
+        var held: [WaitingWorkload] = []
         for work in try hosts.placedWorkloads().works where work.shouldRun {
             guard let volume = try BlockedVolume(among: work.volumes, home: work.homeHost, hosts) else {
                 continue
             }
-            held.append(PendingWorkload(work, reason: volume.reason, advice: volume.advice))
+            held.append(WaitingWorkload(work, reason: volume.reason, advice: volume.advice))
             held[held.count - 1].isHeld = true
         }
         return try held
-            + (withoutLease(hosts) + blockedByHomeConflict(hosts)).filter { other in
+            + (blockedByMissingLease(hosts) + blockedByHomeConflict(hosts)).filter { other in
                 !held.contains { $0.workload == other.workload }
             }
     }
 
     /// Returns the services whose home host doesn't create a volume, because another order names a different home host for it.
-    private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload]
+    private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
         let splits: [VolumeSplit] = VolumeSplit.all(in: works)
@@ -89,12 +89,13 @@ package struct PendingWorkload {
                     work.volumes.contains($0.volume) && lineages[$0.volume] == nil
                 })
             else { return nil }
-            return PendingWorkload(work, reason: split.error.what, advice: [split.error.fix])
+            return WaitingWorkload(work, reason: split.error.what, advice: [split.error.fix])
         }
     }
 
     /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
-    private static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+    private static func blockedByMissingLease(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
+    {
         let list = try hosts.placedWorkloads()
         let works = list.works.filter { $0.shouldRun && $0.placement.data.lease != nil }
         guard !works.isEmpty else { return [] }
@@ -107,7 +108,7 @@ package struct PendingWorkload {
                 }),
                 let first = silent.first
             else { return nil }
-            return PendingWorkload(
+            return WaitingWorkload(
                 work,
                 reason:
                     "\(work.homeHost) has no lease, because too many of its voters are unreachable: "
@@ -160,12 +161,12 @@ package struct PendingWorkload {
             advice = ["if \(work.homeHost) is permanently off, start the service elsewhere: \(command)"]
             return
         }
-        let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
+        let group = try hosts.volumeGroups().first { $0.workloads.contains(work.workload.description) }
         let copies = try hosts.volumeView().copies(of: group?.volumes ?? work.volumes, home: work.homeHost)
         let own = copies.all.first { $0.host == work.homeHost }
         reason =
             "its data is on \(work.homeHost), which \(gone)"
-            + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
+            + (own.map { ", and \(copies.ageDescription(of: $0))" } ?? "")
         let startAtBoot =
             host == nil
             ? "mesh hosts uncordon \(work.homeHost) resumes the service there" : "the service resumes there"
@@ -175,7 +176,7 @@ package struct PendingWorkload {
         }
         advice =
             takeover
-            + PendingWorkload.recoveryOptions(
+            + WaitingWorkload.recoveryOptions(
                 work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
     }
 
@@ -185,12 +186,12 @@ package struct PendingWorkload {
         _ startAtBoot: String
     ) -> [String] {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
-            ["\($0.host), which is not responding, has a copy that \(copies.wording(of: $0))"]
+            ["\($0.host), which is not responding, has a copy that \(copies.ageDescription(of: $0))"]
         }
         guard let copy = copies.newestOnLiveHost(but: work.homeHost), copy.lacking.isEmpty else {
             let partial: [String]? = copies.bestAcceptableCopy(but: work.homeHost).map {
                 [
-                    "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.wording(of: $0)); "
+                    "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.ageDescription(of: $0)); "
                         + "to start the service there, with that volume empty: "
                         + "\(command) --accept-age \(copies.acceptAgeArgument(of: $0)) \(work.workload)"
                 ]
@@ -207,14 +208,14 @@ package struct PendingWorkload {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }
             return [
-                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.homeHost) is off, "
+                "\(copy.host) has a copy, which \(copies.ageDescription(of: copy)); if \(work.homeHost) is off, "
                     + "start the service from that copy, without later writes: \(command)",
                 "if \(work.homeHost) is permanently lost, do the same and revoke its access: "
                     + "mesh hosts remove \(work.homeHost)",
             ]
         }
         return (newer ?? []) + [
-            "\(copy.host) has an older copy, which \(copies.wording(of: copy)); "
+            "\(copy.host) has an older copy, which \(copies.ageDescription(of: copy)); "
                 + "to start the service there, without any"
                 + " later writes: \(command) --accept-age \(copies.acceptAgeArgument(of: copy)) \(work.workload)"
         ]

@@ -8,14 +8,14 @@ import HostSupport
 import SystemIO
 import Workloads
 
-package final class HostSocket {
+package final class HostAgentSocketProvider {
     /// The name of the hidden `mesh` subcommand that the helper workload runs.
     package static let subcommand = "host-socket"
     private static let port: UInt16 = 5_001
     private static let prefix = "agent-"
     package static let caller = "mesh/host-call"
 
-    package let launch: ForwardLaunch
+    package let launch: HelperLauncherProcess
     /// The listening socket; -1 if this object only makes outgoing calls.
     package private(set) var descriptor: Int32 = -1
 
@@ -26,26 +26,36 @@ package final class HostSocket {
 
     /// Opens the listener at which other hosts call this one: `mesh/agent-HOST`.
     package init(listeningAs host: String, _ paths: MeshPaths) throws {
-        let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
-        launch = try HostSocket.startAndWait {
-            try HostSocket.launch("mesh/\(HostSocket.prefix)\(host)", options, [], paths)
+        let options = [
+            "--serve", "\(HostAgentSocketProvider.port)", "--accept", HostAgentSocketProvider.caller,
+        ]
+        launch = try HostAgentSocketProvider.startAndWaitUntilReady {
+            try HostAgentSocketProvider.launchHelperWorkload(
+                "mesh/\(HostAgentSocketProvider.prefix)\(host)", options, [], paths)
         }
-        descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
+        descriptor = try HostAgentSocketProvider.receiveSocket(from: launch.channel, milliseconds: 20_000)
     }
 
     /// Starts a single sidecar for calls to all these hosts.
     package init(calling hosts: [String], _ paths: MeshPaths) throws {
-        launch = try HostSocket.startAndWait { try HostSocket.launchCaller(of: hosts, paths) }
+        launch = try HostAgentSocketProvider.startAndWaitUntilReady {
+            try HostAgentSocketProvider.launchDialingHelper(for: hosts, paths)
+        }
     }
 
     /// Connects to the agent of `host`, and returns a socket that must be closed after use. Child processes may dial concurrently.
     ///
     /// - Parameter insists: whether to retry until the timeout, for a host that is just starting to listen.
-    package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
-        try HostSocket.dial(host, over: launch.channel, milliseconds: milliseconds, insists: insists)
+    package func dial(_ host: String, milliseconds: Int = 20_000, retries insists: Bool = false) throws
+        -> Int32
+    {
+        try HostAgentSocketProvider.dial(
+            host, over: launch.channel, milliseconds: milliseconds, retries: insists)
     }
 
-    static func dial(_ host: String, over channel: Int32, milliseconds: Int = 20_000, insists: Bool = false)
+    static func dial(
+        _ host: String, over channel: Int32, milliseconds: Int = 20_000, retries insists: Bool = false
+    )
         throws -> Int32
     {
         let (own, theirs) = try FramedStream.pair()
@@ -53,10 +63,10 @@ package final class HostSocket {
         let request = [insists ? 1 : 0] + Array(host.utf8)
         mesh_send(channel, request, request.count, [theirs.descriptor], 1)
         close(theirs.descriptor)
-        return try HostSocket.receive(from: own.descriptor, milliseconds: milliseconds)
+        return try HostAgentSocketProvider.receiveSocket(from: own.descriptor, milliseconds: milliseconds)
     }
 
-    private static func receive(from channel: Int32, milliseconds: Int) throws(CommandError) -> Int32 {
+    private static func receiveSocket(from channel: Int32, milliseconds: Int) throws(CommandError) -> Int32 {
         var byte = UInt8(0)
         var socket = Int32(-1)
         var count = 0
@@ -68,21 +78,25 @@ package final class HostSocket {
     }
 
     /// Starts the helper workload for calls to `hosts`, without waiting until it is ready.
-    static func launchCaller(of hosts: [String], _ paths: MeshPaths) throws -> ForwardLaunch {
-        try launch(caller, hosts.flatMap { ["--call", "mesh/\(prefix)\($0):\(port)"] }, ["call"], paths)
+    static func launchDialingHelper(for hosts: [String], _ paths: MeshPaths) throws -> HelperLauncherProcess {
+        try launchHelperWorkload(
+            caller, hosts.flatMap { ["--call", "mesh/\(prefix)\($0):\(port)"] }, ["call"], paths)
     }
 
-    private static func launch(_ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths)
-        throws -> ForwardLaunch
+    private static func launchHelperWorkload(
+        _ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths
+    )
+        throws -> HelperLauncherProcess
     {
         let command = ["--", try ProgramSearch.requireMeshProgram(), subcommand] + words
-        return try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
+        return try HelperLauncherProcess(["--name", name, "--join"] + options + command, in: paths)
     }
 
-    private static func startAndWait(tries: Int = 3, _ start: () throws -> ForwardLaunch) throws
-        -> ForwardLaunch
+    private static func startAndWaitUntilReady(tries: Int = 3, _ start: () throws -> HelperLauncherProcess)
+        throws
+        -> HelperLauncherProcess
     {
-        let launch: ForwardLaunch = try start()
+        let launch: HelperLauncherProcess = try start()
         do { try launch.waitUntilReady() } catch {
             launch.stop()
             close(launch.errorOutput)
@@ -98,7 +112,7 @@ package final class HostSocket {
     }
 
     /// The helper workload's program: creates sockets, and passes them to its parent over standard input.
-    package static func run(isCaller: Bool) -> Never {
+    package static func runHelperProgram(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
         if !isCaller { sendSocket(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
         signal(SIGCHLD, SIG_IGN)

@@ -6,7 +6,7 @@
 import HostSupport
 import Workloads
 
-struct DeviceFile {
+struct CDISpecFile {
     /// The kind of the file's devices, such as `nvidia.com/gpu`.
     let kind: String
     /// The edits that all devices of the file need.
@@ -18,45 +18,50 @@ struct DeviceFile {
     var names: [String] { devices.map(\.name) }
 
     init(_ bytes: [UInt8]) throws(ConfigurationProblem) {
-        let root = try YAMLDocument.read(
-            bytes, atMost: DeviceFile.bytesMaximum, beginning: "cdiVersion: 0.6.0")
+        let root = try YAMLDocument.parse(
+            bytes, atMost: CDISpecFile.bytesMaximum, expectedFirstLine: "cdiVersion: 0.6.0")
         guard let kind = root["kind"]?.text, root["cdiVersion"] != nil else {
             throw ConfigurationProblem(
                 line: 1, "the file is missing cdiVersion or kind", fix: "generate it again")
         }
         self.kind = kind
         common = root["containerEdits"]
-        for device in root.items("devices") {
-            devices.append((try device.requiredText("name"), device["containerEdits"]))
+        for device in root.listItems(forKey: "devices") {
+            devices.append((try device.requiredString(forKey: "name"), device["containerEdits"]))
         }
     }
 
     /// Adds the environment, groups, device nodes and mounts that the named devices need to `edits`.
-    func add(_ names: [String], to edits: inout CDIContainerEdits) throws(ConfigurationProblem) {
+    func addEdits(forDevices names: [String], to edits: inout CDIContainerEdits) throws(ConfigurationProblem)
+    {
         let chosen = [common] + devices.filter { names.contains($0.name) }.map(\.edits)
         for case let part? in chosen {
-            edits.environment += part.texts("env").filter {
+            edits.environment += part.strings(forKey: "env").filter {
                 (try? ConfigurationGrammar.parseEnvironmentVariable($0)) != nil
             }
-            edits.groups += part.texts("additionalGids").compactMap { UInt32($0) }.filter { $0 != 0 }
-            for node in part.items("deviceNodes") {
-                let path = try node.path("path")
-                edits.nodes.append(
-                    .init(node["hostPath"] == nil ? path : try node.path("hostPath"), at: path))
+            edits.groups += part.strings(forKey: "additionalGids").compactMap { UInt32($0) }.filter {
+                $0 != 0
             }
-            for mount in part.items("mounts") { try DeviceFile.add(mount: mount, to: &edits) }
-            for hook in part.items("hooks") { DeviceFile.add(hook: hook, to: &edits) }
+            for node in part.listItems(forKey: "deviceNodes") {
+                let path = try node.requiredAbsolutePath(forKey: "path")
+                edits.nodes.append(
+                    .init(
+                        node["hostPath"] == nil ? path : try node.requiredAbsolutePath(forKey: "hostPath"),
+                        at: path))
+            }
+            for mount in part.listItems(forKey: "mounts") { try CDISpecFile.add(mount: mount, to: &edits) }
+            for hook in part.listItems(forKey: "hooks") { CDISpecFile.add(hook: hook, to: &edits) }
         }
     }
 
     private static func add(mount: YAMLValue, to edits: inout CDIContainerEdits) throws(ConfigurationProblem)
     {
-        let target = try mount.path("containerPath")
+        let target = try mount.requiredAbsolutePath(forKey: "containerPath")
         if let type = mount["type"]?.text, !["", "bind", "none"].contains(type) {
             return edits.notes.append("the device's \(type) isn't mounted at \(target)")
         }
-        let place = CDIContainerEdits.Mount(try mount.path("hostPath"), at: target)
-        if mount.texts("options").contains("ro") {
+        let place = CDIContainerEdits.Mount(try mount.requiredAbsolutePath(forKey: "hostPath"), at: target)
+        if mount.strings(forKey: "options").contains("ro") {
             edits.readOnlyMounts.append(place)
         } else {
             edits.writableMounts.append(place)
@@ -64,7 +69,7 @@ struct DeviceFile {
     }
 
     private static func add(hook: YAMLValue, to edits: inout CDIContainerEdits) {
-        let words = hook.texts("args")
+        let words = hook.strings(forKey: "args")
         func values(of flag: String) -> [String] {
             zip(words, words.dropFirst()).filter { $0.0 == flag }.map(\.1)
                 + words.filter { $0.hasPrefix(flag + "=") }.map { String($0.dropFirst(flag.count + 1)) }
@@ -95,21 +100,21 @@ extension YAMLValue {
         return pairs.first { $0.key.text == key && !$0.value.isNull }?.value
     }
 
-    fileprivate func items(_ key: String) -> [YAMLValue] {
+    fileprivate func listItems(forKey key: String) -> [YAMLValue] {
         if case .list(let items)? = self[key]?.content { items } else { [] }
     }
 
-    fileprivate func texts(_ key: String) -> [String] { items(key).compactMap(\.text) }
+    fileprivate func strings(forKey key: String) -> [String] { listItems(forKey: key).compactMap(\.text) }
 
-    fileprivate func requiredText(_ key: String) throws(ConfigurationProblem) -> String {
+    fileprivate func requiredString(forKey key: String) throws(ConfigurationProblem) -> String {
         guard let text = self[key]?.text else {
             throw ConfigurationProblem(line: line, "the entry has no \(key)", fix: "add it")
         }
         return text
     }
 
-    fileprivate func path(_ key: String) throws(ConfigurationProblem) -> String {
-        let text = try requiredText(key)
+    fileprivate func requiredAbsolutePath(forKey key: String) throws(ConfigurationProblem) -> String {
+        let text = try requiredString(forKey: key)
         guard let path = try? ConfigurationGrammar.parseMountTarget(text) else {
             throw ConfigurationProblem(
                 line: line, "\(key) \"\(text)\" is not a valid absolute path",

@@ -5,7 +5,7 @@ import Identity
 import Workloads
 
 /// The destination of a connection or of a published message.
-package enum Destination: Equatable {
+package enum ExplainDestination: Equatable {
     case workload(WorkloadName, ServicePort)
     case outside(host: String, ServicePort)
     /// A message to all subscribers of a channel, or to a single workload.
@@ -16,7 +16,7 @@ package enum Destination: Equatable {
     ///
     /// - Parameter namespace: the caller's namespace, used if the name has none.
     package init(parsing text: String, namespace: String) throws(CommandError) {
-        if let channel = try Destination.channel(text, namespace: namespace) {
+        if let channel = try ExplainDestination.parseChannel(text, namespace: namespace) {
             self = channel
             return
         }
@@ -51,7 +51,9 @@ package enum Destination: Equatable {
         }
     }
     /// Parses a channel destination. Returns nil for other text, including `channel:PORT`, which means a workload called `channel`.
-    private static func channel(_ text: String, namespace: String) throws(CommandError) -> Destination? {
+    private static func parseChannel(_ text: String, namespace: String) throws(CommandError)
+        -> ExplainDestination?
+    {
         let prefix = "channel:"
         guard text.hasPrefix(prefix) else { return nil }
         let rest = text.dropFirst(prefix.count)

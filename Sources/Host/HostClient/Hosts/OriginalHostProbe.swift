@@ -10,7 +10,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-package enum OriginalHost {
+package enum OriginalHostProbe {
     /// Returns the endpoint at which the original host responds, or nil if it doesn't.
     package static func respondingEndpoint(of label: HostBackupHeader) throws(CommandError) -> Endpoint? {
         let identity = label.identity
@@ -26,7 +26,9 @@ package enum OriginalHost {
         return nil
     }
 
-    package static func restoration(in file: String, of issuer: SigningPublicKey) -> HostRestorationRecord? {
+    package static func readRestorationRecord(from file: String, issuer: SigningPublicKey)
+        -> HostRestorationRecord?
+    {
         guard FileStatus(file) != nil,
             let bytes = try? FileContent.read(file, atMost: HostRestorationRecord.bytesMaximum)
         else { return nil }

@@ -3,7 +3,7 @@
 import CLinuxShims
 import Glibc
 
-package struct SharedBytes {
+package struct CrossProcessBuffer {
     private let file = mesh_memory_file("shared")
 
     package init() {}

@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-package struct ForwardLaunch {
+package struct HelperLauncherProcess {
     /// The process id of `mesh-launch`.
     package let process: pid_t
     /// The socket over which listening sockets are passed to the launcher. The launcher sends one byte when it is ready, and one
@@ -60,10 +60,10 @@ package struct ForwardLaunch {
         channel = ends.0
         errorOutput = pipe[0]
         _ = fcntl(channel, F_SETFL, O_NONBLOCK)
-        process = try ForwardLaunch.spawn(words, input: ends.1, output: pipe[1], paths)
+        process = try HelperLauncherProcess.spawnLauncher(words, input: ends.1, output: pipe[1], paths)
     }
 
-    private static func spawn(
+    private static func spawnLauncher(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(CommandError) -> pid_t {
         // Start in `/`, because this process's working directory may be invisible to workloads.
@@ -95,11 +95,11 @@ package struct ForwardLaunch {
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
             // Wait for the exit, because the launcher's end of the channel closes before its last output can be read.
             _ = waitForExit(within: 5_000)
-            throw ForwardLaunch.failure(said + drainStandardError())
+            throw HelperLauncherProcess.error(fromLauncherOutput: said + drainStandardError())
         }
     }
 
-    private static func failure(_ said: String) -> CommandError {
+    private static func error(fromLauncherOutput said: String) -> CommandError {
         let lines = said.split(separator: "\n")
         let line = lines.last.map(String.init) ?? "mesh-launch exited without a message"
         let parts = line.split(separator: ";", maxSplits: 1).map(String.init)
@@ -118,7 +118,7 @@ package struct ForwardLaunch {
     }
 
     /// Passes the launcher the listening socket for one of the ports that it was started with.
-    package func sendListener(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
+    package func sendListener(_ port: ForwardedPortListener, calledBy _: String = "") throws(CommandError) {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.spellingWithOptions ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {

@@ -2,24 +2,25 @@
 
 import Glibc
 
-package enum UserNamespaceRun {
+package enum UserNamespaceCommands {
     package static func run(
-        _ words: [String], through pipe: ToolRun.Pipe? = nil, hasStalled: (() -> Bool)? = nil
+        _ words: [String], through pipe: ExternalToolRun.Pipe? = nil, hasStalled: (() -> Bool)? = nil
     )
-        throws(CommandError) -> ToolRun
+        throws(CommandError) -> ExternalToolRun
     {
         guard let launcher = ProgramSearch.findMeshProgram("mesh-launch") else {
             throw CommandError(
                 "mesh-launch was not found next to mesh or in PATH",
                 fix: "install all mesh executables in the same directory")
         }
-        return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
+        return try ExternalToolRun.run(
+            [launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }
 
     /// Removes directory trees whose files may belong to subordinate user IDs. Only a program that `mesh-launch` starts can use
     /// those IDs. rm(1) is used because the launcher of every release can run it, and it doesn't follow symlinks.
     package static func removeTrees(_ paths: [String], staysOnFileSystem: Bool = false) throws(CommandError)
-        -> ToolRun
+        -> ExternalToolRun
     {
         try run(["rm", "-rf"] + (staysOnFileSystem ? ["--one-file-system"] : []) + ["--"] + paths)
     }
@@ -30,10 +31,10 @@ package enum UserNamespaceRun {
     /// - Parameters:
     ///   - directory: one of mesh's own directories, which no other user may enter (`PrivateDirectory`).
     ///   - words: the script's arguments, starting at `$1`.
-    package static func unpack(
+    package static func runUnpackScript(
         _ script: String, _ words: [String], into directory: String, makesDevices: Bool = false,
-        through pipe: ToolRun.Pipe? = nil, eachSecond: (() -> Void)? = nil
-    ) throws(CommandError) -> ToolRun {
+        through pipe: ExternalToolRun.Pipe? = nil, eachSecond: (() -> Void)? = nil
+    ) throws(CommandError) -> ExternalToolRun {
         try run(
             (makesDevices ? [] : ["--no-devices"]) + ["--only", directory, "sh", "-c", script, "sh"] + words,
             through: pipe,

@@ -4,7 +4,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-package struct ToolRun {
+package struct ExternalToolRun {
     package let status: Int32
     /// The program's standard output; empty if that was shown to the user.
     package let output: [UInt8]
@@ -31,7 +31,7 @@ package struct ToolRun {
     ///   - hasStalled: called every second; the program is killed if it returns true.
     package static func run(
         _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil
-    ) throws(CommandError) -> ToolRun {
+    ) throws(CommandError) -> ExternalToolRun {
         let output = mesh_memory_file("output")
         let errorOutput = mesh_memory_file("complaints")
         defer { for file in [output, errorOutput] where file >= 0 { close(file) } }
@@ -58,12 +58,12 @@ package struct ToolRun {
             hasStalled.map { ChildProcess.wait(for: process, killingIf: $0) }
             ?? ChildProcess.wait(for: process)
         try served.get()
-        return ToolRun(
-            status: status, output: try content(output),
-            errorOutput: String(decoding: try content(errorOutput), as: UTF8.self))
+        return ExternalToolRun(
+            status: status, output: try readCapturedOutput(output),
+            errorOutput: String(decoding: try readCapturedOutput(errorOutput), as: UTF8.self))
     }
 
-    private static func content(_ file: Int32) throws(CommandError) -> [UInt8] {
+    private static func readCapturedOutput(_ file: Int32) throws(CommandError) -> [UInt8] {
         lseek(file, 0, SEEK_SET)
         return try FileContent.read(file, named: "a program's output", atMost: 64 << 20)
     }

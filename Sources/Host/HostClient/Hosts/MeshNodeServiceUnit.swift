@@ -4,7 +4,7 @@ import Glibc
 import HostSupport
 import Workloads
 
-package struct NodeUnit {
+package struct MeshNodeServiceUnit {
     private let unit = ServiceUnit("mesh-node.service")
     /// Whether the node is the system-wide one. A different unit restarts that node automatically, and starting `unit` would stop it.
     private let isShared: Bool
@@ -17,7 +17,7 @@ package struct NodeUnit {
     /// Enables the unit at boot, as far as this user is permitted.
     ///
     /// - Returns: instructions for the remaining manual step, or nil if there is none.
-    package func enable() -> String? {
+    package func enableAtBoot() -> String? {
         // Don't start a node with custom directories at boot, because such a node is usually temporary.
         guard !hasCustomDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {

@@ -6,7 +6,7 @@ import Placement
 import Workloads
 
 /// Queries about a single host of the domain.
-package enum HostDuty {
+package enum HostStatusLookup {
     package static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
         let all = try hosts.allHosts()
         guard let host = all.first(where: { $0.hostStatus.host == name }) else {
@@ -24,7 +24,7 @@ package enum HostDuty {
     }
 
     /// Throws unless the host participates in the domain, or was declared off with `mesh hosts drain --off`.
-    package static func requireKnown(_ name: String, _ hosts: DomainHosts) throws {
+    package static func requireKnownHost(_ name: String, _ hosts: DomainHosts) throws {
         if try !isDeclaredOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }
 
