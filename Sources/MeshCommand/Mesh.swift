@@ -33,14 +33,16 @@ package enum MeshProcess {
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageServerWorkload.subcommand {
             BlobServer.run(CommandLine.arguments[2])
         }
-        DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) { AlertDelivery.run() }
+        DockerAPI.runIfRequested(Array(CommandLine.arguments.dropFirst()))
+        if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) {
+            AlertDelivery.runDeliveryProcess()
+        }
         if CommandLine.arguments.dropFirst().first == CDIContainerEdits.subcommand {
             CDIDeviceCatalog.printEditsAndExit(Array(CommandLine.arguments.dropFirst(2)))
         }
-        TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        AgentProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
+        ImageTreeDeduplicator.runIfRequested(Array(CommandLine.arguments.dropFirst()))
+        HostUpgrade.runIfRequested(Array(CommandLine.arguments.dropFirst()))
+        AgentSubcommandDispatcher.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         exit(ExitCodes.exitCode { try runCommand(Array(CommandLine.arguments.dropFirst())) })
     }
 

@@ -83,7 +83,7 @@ struct Status: Command {
             hosts.host != nil
                 || workload.map({ (try? Instance.instances(matching: $0, in: paths)) == nil }) == true
         else { return nil }
-        var view = try DomainView(hosts.value, paths, about: workload)
+        var view = try DomainQuerySession(hosts.value, paths, about: workload)
         let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: workload)).filter {
             !$0.report["instances"].list.isEmpty
         }

@@ -92,7 +92,7 @@ struct Whois: Command {
             found = findByInstanceAddress(at: address, instances)
         }
         guard found.isEmpty else { return found }
-        for (instance, flow) in Flow.live(of: instances) {
+        for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
             for end in [flow.json["src"], flow.json["dst"]] where Whois.host(end["addr"].text) == subject {
                 add(instance, end["identity"].text ?? "not of the mesh", "in a flow of")
                 return found
@@ -121,7 +121,8 @@ struct Whois: Command {
     }
 
     private func findLiveFlows(_ instances: [Instance]) -> [Finding] {
-        Flow.live(of: instances).filter { $0.flow.id.hasPrefix(subject.lowercased()) }.map { instance, flow in
+        FlowRecordJSON.openFlows(of: instances).filter { $0.flow.id.hasPrefix(subject.lowercased()) }.map {
+            instance, flow in
             (
                 Table.sanitized(
                     "flow \(flow.id.prefix(16)) is \(flow.endDescription("src")) -> \(flow.endDescription("dst")), \(flow.verdict), "
@@ -137,9 +138,9 @@ struct Whois: Command {
     private func findClosedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
-        _ = Array(StoredRecords.all(in: options.directories.paths).reversed()).forEachLine { file, line in
+        _ = Array(FlowRecordFile.all(in: options.directories.paths).reversed()).forEachLine { file, line in
             guard wanted.withUnsafeBytes({ line.index(of: $0) }) != nil, last.count < Whois.flowsMaximum,
-                let flow = JSON(parsing: Array(line)).map(Flow.init)
+                let flow = JSON(parsing: Array(line)).map(FlowRecordJSON.init)
             else { return }
             let told =
                 "flow \(flow.id.prefix(16)) was \(flow.endDescription("src")) -> \(flow.endDescription("dst")), "

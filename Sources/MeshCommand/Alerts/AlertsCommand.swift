@@ -80,7 +80,7 @@ struct AlertsTest: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let receivers = try StoredAlerts(paths).settings.receivers
-        let host = ImageServerWorkload.name(paths)
+        let host = ImageServerWorkload.hostNameOrMachineName(paths)
         guard !receivers.isEmpty else {
             throw CommandError(
                 "no alert receivers are configured on this host",

@@ -122,7 +122,7 @@ final class ProjectApplier: ProjectSource {
         try executor.run(try intent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
         // Delete images older than the previous version, which are no longer needed.
-        if request.shouldPull || request.shouldBuild { try? ImageStore(paths: paths).removeUnusedData() }
+        if request.shouldPull || request.shouldBuild { try? ImageStore(paths: paths).removeUnusedImageData() }
         return try answer(executor.outcomes, of: executor.plan)
     }
 
@@ -255,7 +255,9 @@ final class ProjectApplier: ProjectSource {
         lines +=
             HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPortWarnings())
         lines += TakeoverReport.planNotes(for: workloads.map(\.spec), paths)
-        lines += MovedBinds.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" } + applied.warnings
+        lines +=
+            MovedBindMountReport.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" }
+            + applied.warnings
 
         var answer: CommandOutput = outcomes.output(json: request.isJSON)
         answer.warning = (invitation?.warning ?? "") + ProjectApplier.text(lines) + answer.warning
@@ -276,7 +278,9 @@ final class ProjectApplier: ProjectSource {
                 \.spec.workload))
         if workloads.contains(where: { !$0.spec.placement.sites.isEmpty }) { names.insert(.sites) }
         guard !names.isEmpty else { return [] }
-        return ClosedPorts.findings(of: names, paths).map { "warning: \($0.subject): \($0.text); \($0.fix)" }
+        return ClosedPortCheck.findings(of: names, paths).map {
+            "warning: \($0.subject): \($0.text); \($0.fix)"
+        }
     }
 
     /// Adds a summary of what losing a host would mean. If standard output isn't a terminal, only data at risk is reported, on

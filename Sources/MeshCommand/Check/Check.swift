@@ -33,15 +33,15 @@ struct Check: Command {
         if let limits = HostLimits.probe() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
         findings += ReachabilityChecks.findings(paths)
-        findings += ClosedPorts.findings(of: nil, paths)
+        findings += ClosedPortCheck.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatorRoleChecks.findings(paths)
         findings += GuestTokenChecks.findings(paths)
         findings += OrderEncryptionChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
-        findings += ProjectChecks.findings(paths)
-        findings += FrozenFileOrderRepair.findings(paths)
+        findings += ProjectFileChecks.findings(paths)
+        findings += EmbeddedFileOrderRepair.findings(paths)
         findings += IgnoredSettings.findings(paths)
         findings += ReservedNamespace.findings(paths)
         findings += SiteReport.findings(paths)
@@ -51,7 +51,7 @@ struct Check: Command {
         var forecast: [HostLossReport.Row] = []
         do {
             var report = try HostLossReport(paths)
-            let (found, unchecked) = ContainerLayerData.all(paths)
+            let (found, unchecked) = ContainerLayerData.queryHosts(paths)
             findings += unchecked.map {
                 .note(
                     "own files", ContainerLayerData.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")

@@ -21,7 +21,7 @@ enum InstanceChecks {
     }
 
     private static func checkEgress(_ instances: [Instance]) -> [Finding] {
-        EgressProblem.all(in: instances.compactMap(\.configuration)).map {
+        EgressProblem.problems(in: instances.compactMap(\.configuration)).map {
             .note("egress", $0.summary, fix: $0.error.fix)
         }
     }

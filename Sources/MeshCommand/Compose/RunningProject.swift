@@ -82,7 +82,7 @@ struct RunningProject {
     }
 
     func statusRows() throws -> [WorkloadName: [PsRow]] {
-        Dictionary(grouping: try runner.map(PsReport.rows) ?? [], by: \.kept.workload)
+        Dictionary(grouping: try runner.map(PsReport.allInstanceRows) ?? [], by: \.kept.workload)
     }
 
     func containers(of services: [ProjectOutline.Service], among given: [WorkloadName: [PsRow]]? = nil) throws
@@ -141,7 +141,8 @@ struct RunningProject {
             }
             .map(\.host))
         return try hosts.sorted { $0 ?? "" < $1 ?? "" }.flatMap { host -> [JSON] in
-            var view = try DomainView(HostSelection(local: host == nil, host: host), directories.paths)
+            var view = try DomainQuerySession(
+                HostSelection(local: host == nil, host: host), directories.paths)
             let reports: [(host: String?, report: JSON)] = try view.gatherReports(query)
             guard !reports.isEmpty else {
                 UserNotices.send(view.warning)

@@ -98,7 +98,8 @@ struct ServiceControl {
         }
         let names: [WorkloadName] = living.workloads
         if !request.has(.diff) {
-            _ = try project.queryHosts(InstanceProcesses.query(about: names, signal: signal), about: names)
+            _ = try project.queryHosts(
+                InstanceProcesses.makeProcessQuery(about: names, signal: signal), about: names)
         }
         return CommandOutput(
             text: names.map { "\(request.has(.diff) ? "dry run: " : "")\($0): sent signal \(signal)\n" }
@@ -179,7 +180,7 @@ struct ServiceControl {
             try store.remove(image)
             lines += "\(name.shortName): removed\n"
         }
-        if !lines.isEmpty { try store.removeUnusedData() }
+        if !lines.isEmpty { try store.removeUnusedImageData() }
         return lines
     }
 }

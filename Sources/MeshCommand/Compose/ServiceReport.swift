@@ -175,7 +175,8 @@ struct ServiceReport {
 
     private func topOutput(of all: [ServiceContainer]) throws -> String {
         let names: [WorkloadName] = all.filter(\.isAlive).map(\.service).workloads
-        let found: [JSON] = try project.queryHosts(InstanceProcesses.query(about: names), about: names)
+        let found: [JSON] = try project.queryHosts(
+            InstanceProcesses.makeProcessQuery(about: names), about: names)
         let records: [JSON] = found.map { process in
             let owner: ServiceContainer? = all.first {
                 $0.spec.workload.description == process["workload"].text

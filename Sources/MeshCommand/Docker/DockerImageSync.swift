@@ -61,7 +61,7 @@ struct ImageFacts {
 
     init(_ image: StoredImage, _ paths: MeshPaths) {
         let json: JSON =
-            (try? ImageDocument(in: "\(paths.imageLayoutsDirectory)/\(image.hash)"))?.configuration ?? .null
+            (try? ImageMetadata(in: "\(paths.imageLayoutsDirectory)/\(image.hash)"))?.configuration ?? .null
         self.init(
             layers: json["rootfs"]["diff_ids"], settings: json["config"], created: json["created"],
             named: Int(clamping: image.arrived / 1_000))

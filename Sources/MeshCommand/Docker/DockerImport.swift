@@ -301,7 +301,7 @@ struct DockerImport {
     /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
     private func awaitStatus(with volumes: Set<String>) throws {
         guard DomainHosts.canJoinDeployments(paths) else { return }
-        try VolumeRecovery.awaitStatus(of: volumes.sorted(), try DomainHosts.connectOrStart(directories))
+        try VolumeRecovery.waitUntilHostReports(volumes.sorted(), try DomainHosts.connectOrStart(directories))
     }
 
     // MARK: Rollback

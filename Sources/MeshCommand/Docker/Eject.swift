@@ -68,7 +68,7 @@ struct Eject: Command {
         var ejection = Ejection(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
-        let ownFiles: [String] = ContainerLayerData.all(paths).found.map(\.files).filter {
+        let ownFiles: [String] = ContainerLayerData.queryHosts(paths).found.map(\.files).filter {
             $0.workload.hasPrefix(file.plan.namespace + "/")
         }.map {
             "\($0.workload) has files in \($0.directory), which isn't a volume, so they stay in mesh; mesh cp copies them"
@@ -186,7 +186,7 @@ private struct Ejection {
             try pauseServices()
             try moveVolumesHere()
             for (volume, path, _) in project.binds {
-                if !isDry, let line = try OriginDirectory.moveVolume(volume, at: path, paths) {
+                if !isDry, let line = try BindMountOriginDirectory.moveVolume(volume, to: path, paths) {
                     notes.append(line)
                 }
                 recordStep("bind", volume.qualifiedName, "put at \(path)")
@@ -236,7 +236,7 @@ private struct Ejection {
             for level in StartDependency.shutdownLevels(of: names, among: specs) where !isDry {
                 let pause = try ServicePause(of: level, hosts)
                 pauses.append(pause)
-                try pause.begin()
+                try pause.pauseServices()
                 try hosts.waitUntilInstancesExit(level)
             }
             for name in names { recordStep("service", name.description, "stopped") }

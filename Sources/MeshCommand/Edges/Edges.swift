@@ -47,7 +47,7 @@ struct Edges: Command {
             case .svg: .svg
             case nil: options.json ? .json : .table
             }
-        var answer: CommandOutput = try EdgesReport.answer(
+        var answer: CommandOutput = try EdgesReport.makeOutput(
             about: subject.workload, hosts: hosts.value, recordDirectories: records.directories, as: format,
             options.directories.paths)
         answer.warning += subject.guestNote("edges", options.directories.paths)

@@ -37,7 +37,7 @@ struct StoppedInstanceFiles {
         let (here, hosts): (String, [DomainHosts.Host]) = (
             try domain.placedWorkloads().host, try domain.allHosts()
         )
-        let rows: [PsRow] = try PsReport.rows(runner).filter {
+        let rows: [PsRow] = try PsReport.allInstanceRows(runner).filter {
             $0.kept.slot == slot && !$0.isStoppedWithoutInstance
         }
         let last: String? = rows.min { $0.kept.duration < $1.kept.duration }.map { $0.host ?? here }

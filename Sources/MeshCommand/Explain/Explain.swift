@@ -123,7 +123,9 @@ struct Explain: Command {
     static func decisionInputs(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [FlowParticipant], silent: [String]) {
-        let ends = HostReports.instanceReports(by: instances).map { FlowParticipant(told: $0, policy) }
+        let ends = InspectionQueryHandler.instanceReports(for: instances).map {
+            FlowParticipant(told: $0, policy)
+        }
         let silent = zip(instances, ends).filter { $1 == nil }.map { "\($0.0.workload) (\($0.0.label))" }
         return (ends.compactMap { $0 }, silent)
     }

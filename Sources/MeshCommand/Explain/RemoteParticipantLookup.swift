@@ -44,7 +44,7 @@ struct RemoteParticipantLookup {
     }
 
     private mutating func reports(about name: String) throws -> [JSON] {
-        var view = try DomainView(options.value, paths, about: name) {
+        var view = try DomainQuerySession(options.value, paths, about: name) {
             name == WorkloadName.outsideClients.description
         }
         defer { warning = view.warning }

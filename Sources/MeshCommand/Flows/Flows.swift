@@ -43,10 +43,10 @@ struct Flows: Command {
         var view = try self.view()
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)
-        let calls = try view.startRemoteQuery(query, lasts: true)
+        let calls = try view.startRemoteQuery(query, isLongRunning: true)
         // Loop until interrupted, or until the reader of standard output closes it.
         while true {
-            var records = view.includesOwn ? own.records() : []
+            var records = view.includesOwn ? own.readNewRecords() : []
             if let calls {
                 calls.retryFailedCalls { _ in query }
                 for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls, milliseconds: 200) {
@@ -57,18 +57,18 @@ struct Flows: Command {
                 }
             }
             view.printWarning()
-            let lines = records.map(Flow.init).map {
-                options.json ? "\($0.json)\n" : FlowTable.line($0, seenBy: $0.reporter)
+            let lines = records.map(FlowRecordJSON.init).map {
+                options.json ? "\($0.json)\n" : FlowTable.streamingLine($0, seenBy: $0.reporter)
             }
             try StandardOutput.write(Array(lines.joined().utf8))
             if calls == nil { usleep(200_000) }
         }
     }
 
-    private func view() throws -> DomainView {
+    private func view() throws -> DomainQuerySession {
         let paths = options.directories.paths
-        return try DomainView(hosts.value, paths, about: workload) {
-            HostReports(paths: paths).knowsWorkload(workload ?? "")
+        return try DomainQuerySession(hosts.value, paths, about: workload) {
+            InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
         }
     }
 
@@ -88,21 +88,22 @@ struct Flows: Command {
         }
         return view.addingHostWarnings(
             CommandOutput(
-                text: text(ended ? Flow.newest(last, of: flows) : flows), exitCode: silent.isEmpty ? 0 : 1,
+                text: text(ended ? FlowRecordJSON.newestRecords(last, of: flows) : flows),
+                exitCode: silent.isEmpty ? 0 : 1,
                 warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))
     }
 
     private func text(_ records: [JSON]) -> String {
         if options.json { return "\(JSON.object(["flows": .list(records)]))\n" }
         guard !records.isEmpty else { return ended ? "No ended flows recorded.\n" : "No open flows.\n" }
-        let flows = records.map(Flow.init)
+        let flows = records.map(FlowRecordJSON.init)
         var table = FlowTable(ended: ended)
         // If both ends report a flow, show it only once: use the caller's record, or else the first.
         let ends = Dictionary(grouping: flows.filter { !$0.id.isEmpty }, by: \.id)
         var shown: Set<String> = []
         for flow in flows {
             let told = ends[flow.id] ?? [flow]
-            let isCallers = { (one: Flow) in one.json["direction"].text == "outbound" }
+            let isCallers = { (one: FlowRecordJSON) in one.json["direction"].text == "outbound" }
             guard
                 told.count == 1
                     || (isCallers(flow) || !told.contains(where: isCallers)) && shown.insert(flow.id).inserted

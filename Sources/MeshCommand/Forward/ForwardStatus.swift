@@ -96,16 +96,16 @@ struct ForwardStatus {
 
     /// The refusals since the last call, worded as in `mesh why`. Each is shown once, and again whenever its count doubles.
     mutating func newRefusalsText() -> String {
-        var list = RefusalList()
-        for file in StoredRecords.all(in: paths) where file.instance == instance.id {
-            for flow in file.tail(bytes: 1 << 18) { list.add(flow, from: file) }
+        var list = RefusedConnectionList()
+        for file in FlowRecordFile.all(in: paths) where file.instance == instance.id {
+            for flow in file.readLastFlows(bytes: 1 << 18) { list.addIfRefused(flow, from: file) }
         }
         let status = AdminClient.send(instance.socket, .get("/status"))
         if let report = (try? status.get())?.json {
             list.updateCounts(Instance(directory: instance.directory, status: .success(report)))
         }
         var text = ""
-        for refusal in RefusalList.deduplicated(list.all).reversed() {
+        for refusal in RefusedConnectionList.deduplicated(list.all).reversed() {
             let key = "\(refusal.attemptedDestination) \(refusal.rule)"
             // Report a refusal again only when its count has doubled, because a client may retry indefinitely.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }

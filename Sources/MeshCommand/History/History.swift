@@ -51,6 +51,6 @@ struct History: Command {
         let begin: String? = try since.map { try LogTime.timestampPrefix($0, now: .current()) }
         let report = HistoryReport(
             names: names, since: begin, kinds: kind, host: host, last: last.map { Int($0) ?? .max })
-        return try report.answer(options.directories.paths, isJSON: options.json)
+        return try report.makeOutput(options.directories.paths, isJSON: options.json)
     }
 }

@@ -115,7 +115,7 @@ struct HostsBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             throw CommandError(
                 "cannot read \(options.directories.paths.state): "
-                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "run this command as the owner of that directory")
         }
         return run.errorOutput

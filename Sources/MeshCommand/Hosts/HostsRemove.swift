@@ -73,7 +73,7 @@ struct HostsRemove: Command {
             // Only record a failure here, so that the host is revoked even if its deployment order can't be written, for example
             // on a full disk.
             do {
-                services = try LostHostFailover.services(of: host.name, domain)
+                services = try LostHostFailover.servicesToRestart(fromHost: host.name, domain)
                 try domain.changeHostSettings(host.name, keyID: host.issuerKeyID) {
                     ($0.duty, $0.labels) = (PlacementOrder.removedDuty, [:])
                 }

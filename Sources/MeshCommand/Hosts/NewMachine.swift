@@ -80,14 +80,16 @@ struct NewMachine {
             throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
         }
         report("connected, architecture \(facts["processor"] ?? "?")")
-        guard !release.isInstalled(facts) else { return report("this release of mesh is already installed") }
+        guard !release.isInstalled(onMachineWith: facts) else {
+            return report("this release of mesh is already installed")
+        }
         try release.checkCompatibility(facts, of: name)
         guard facts["user"] == "0" || facts["sudo"] != nil else {
             throw CommandError(
                 "\(name): this user is not root, and sudo is not installed",
                 fix: "log in as root, or install mesh there first")
         }
-        let file: OpenReleaseFile = try OpenReleaseFile(try release.file())
+        let file: OpenReleaseFile = try OpenReleaseFile(try release.packedFilePath())
         let upload = ExternalToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             let next: () throws -> [UInt8] = file.chunkReader()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}

@@ -18,10 +18,10 @@ struct ImageImport: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let wanted = try name.map(ImageArgument.name)
+        let wanted = try name.map(ImageArgument.parseImageName)
         let store = ImageStore(paths: options.directories.paths)
-        let saved = try SavedImages(path, store)
-        defer { saved.close() }
+        let saved = try ImageArchiveContents(path, store)
+        defer { saved.removeTemporaryLink() }
         guard wanted == nil || saved.images.count == 1 else {
             throw CommandError(
                 "\(path) contains \(saved.images.count) images, but only one name was given",
@@ -35,11 +35,11 @@ struct ImageImport: Command {
                     throw CommandError(
                         "the image in \(path) has no name", fix: "add a name after the path")
                 }
-                let image = try store.bring(saved.source, as: name)
+                let image = try store.fetchAndStore(saved.source, as: name)
                 outcomes.add(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.addFailure(path, error) }
         }
-        try store.removeUnusedData()
+        try store.removeUnusedImageData()
         return outcomes.answer(json: options.json)
     }
 }

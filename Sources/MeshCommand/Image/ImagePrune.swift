@@ -31,7 +31,7 @@ struct ImagePrune: Command {
                 outcomes.add(image, dryRun ? "would be removed" : "removed")
             } catch { outcomes.addFailure(image.name, error) }
         }
-        if !dryRun { try store.removeUnusedData() }
+        if !dryRun { try store.removeUnusedImageData() }
         guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }
         return CommandOutput(text: "No unused images.\n")
     }

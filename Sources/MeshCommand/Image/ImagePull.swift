@@ -27,7 +27,7 @@ struct ImagePull: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        _ = try names.map(ImageArgument.name)
+        _ = try names.map(ImageArgument.parseImageName)
         let login: RegistryLogin? = try login.map { (user) throws(CommandError) in
             try RegistryLogin(asking: user)
         }
@@ -39,7 +39,7 @@ struct ImagePull: Command {
         throws
         -> ImageOutcomes
     {
-        let wanted: [ImageName] = try names.map(ImageArgument.name)
+        let wanted: [ImageName] = try names.map(ImageArgument.parseImageName)
         let store = ImageStore(paths: paths)
         var outcomes = ImageOutcomes()
         for name in wanted {
@@ -47,13 +47,15 @@ struct ImagePull: Command {
             source.timeout = timeout
             do throws(CommandError) {
                 let image = try store.fetchFromAnySource(source, as: name, login: login)
-                let access = RegistryAccess(store.paths)
-                if let login, access.isFollowed(name) { try access.store(login, for: name) }
+                let access = RegistryCredentialStore(store.paths)
+                if let login, access.isFollowedForUpdates(name) {
+                    try access.storeLoginAndProxy(login, for: name)
+                }
                 outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.addFailure(name.fullName, error) }
         }
         // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.
-        if !outcomes.hasFailed { try store.removeUnusedData() }
+        if !outcomes.hasFailed { try store.removeUnusedImageData() }
         return outcomes
     }
 }

@@ -23,7 +23,7 @@ struct ImageRemove: Command {
                 }
             } catch { outcomes.addFailure(name, error) }
         }
-        try store.removeUnusedData()
+        try store.removeUnusedImageData()
         return outcomes.answer(json: options.json)
     }
 

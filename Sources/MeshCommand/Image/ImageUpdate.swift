@@ -61,8 +61,8 @@ struct ImageUpdate: Command {
                 try round.updateWorkloads(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
             }
         }
-        try store.removeUnusedData()
-        RegistryAccess(runner.paths).removeUnusedEntries()
+        try store.removeUnusedImageData()
+        RegistryCredentialStore(runner.paths).removeUnusedEntries()
         return outcomes.output(json: options.json)
     }
 }
@@ -135,19 +135,19 @@ private struct UpdateRound {
             let result =
                 newest[image]
                 ?? Result { () throws(CommandError) in
-                    if case .digest(let index) = TagProbe.queryDigest(for: image, paths),
+                    if case .digest(let index) = RegistryTagProbe.queryDigest(for: image, paths),
                         let known = store.image(image, index: index)
                     {
                         return known
                     }
-                    return try store.bring(ImageSource(of: image), as: image, takesName: false)
+                    return try store.fetchAndStore(ImageSource(of: image), as: image, assignsName: false)
                 }
             newest[image] = result
             _ = try result.get()
             // Store the registry login for scheduled updates. Without `--once`, a user ran this command, and that user's login
             // has just worked.
-            let access = RegistryAccess(paths)
-            if !isOnce, access.isFollowed(image) { try access.store(for: image) }
+            let access = RegistryCredentialStore(paths)
+            if !isOnce, access.isFollowedForUpdates(image) { try access.storeLoginAndProxy(for: image) }
         }
     }
 
@@ -156,7 +156,7 @@ private struct UpdateRound {
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
             (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths).digestForOrder(
-                of: image, named: name, after: old)
+                of: image, named: name, currentSpec: old)
             if old.healthOfImage != nil, name.shortName == old.decodedConfiguration?.image.name {
                 spec.health = image.healthCheck
             }

@@ -61,7 +61,7 @@ struct Ps: Command, ServiceCommand {
     func makeOutput() throws -> CommandOutput {
         var answer: CommandOutput = try report().markedFailed(
             by: HostMembership.membershipProblem(options.directories.paths))
-        if !options.json { answer.warning += ProjectChecks.lostCheckoutNotes(options.directories.paths) }
+        if !options.json { answer.warning += ProjectFileChecks.lostCheckoutNotes(options.directories.paths) }
         return answer
     }
 

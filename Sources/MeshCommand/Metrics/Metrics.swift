@@ -33,7 +33,7 @@ struct Metrics: Command {
     func makeOutput() throws -> CommandOutput {
         let (text, isWhole) = try Metrics.text(in: options.directories.paths)
         guard options.json else { return CommandOutput(text: text, exitCode: isWhole ? 0 : 1) }
-        let families = PrometheusText.families(in: text).map { family in
+        let families = PrometheusText.parseFamilies(in: text).map { family in
             JSON.object([
                 "name": .text(family.name), "type": .text(family.type), "help": .text(family.help),
                 "samples": .list(family.samples.map(Metrics.json)),
@@ -76,6 +76,6 @@ struct Metrics: Command {
                     ], up + ProgramMetrics(instance, host).metrics + (text ?? "")
                 ))
         }
-        return (PrometheusText.merged(parts + [([], host.metrics)]), isWhole)
+        return (PrometheusText.mergedResponses(parts + [([], host.metrics)]), isWhole)
     }
 }

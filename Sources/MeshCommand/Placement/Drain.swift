@@ -71,7 +71,7 @@ struct Drain: Command {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         if try off || HostStatusLookup.isDeclaredOff(host, hosts) { return try declareHostOff(hosts) }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
-        let (found, unchecked) = ContainerLayerData.all(on: host, options.directories.paths)
+        let (found, unchecked) = ContainerLayerData.queryHosts(only: host, options.directories.paths)
         for name in unchecked {
             UserNotices.send(
                 Table.sanitized("warning: " + ContainerLayerData.uncheckedWarning(on: name)) + "\n")
@@ -87,7 +87,7 @@ struct Drain: Command {
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
             try HostStatusLookup.isAlive(host, hosts)
-            ? try HomeHostDrain.drain(host, besides: ejected, hosts) : []
+            ? try HomeHostDrain.drain(host, excludingNamespaces: ejected, hosts) : []
         failures += ejected.sorted().map {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
@@ -216,9 +216,9 @@ struct Drain: Command {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
         let lost = try LostHostFailover(host, empty: empties, accepted: pairs, hosts)
-        let services: [WorkloadName] = try LostHostFailover.services(of: host, hosts)
-        var (begun, failures) = try lost.declareLost(isConfirmed: yes, hosts)
-        failures += try LostHostFailover.awaitStart(of: services, besides: host, hosts)
+        let services: [WorkloadName] = try LostHostFailover.servicesToRestart(fromHost: host, hosts)
+        var (begun, failures) = try lost.declareHostLost(isConfirmed: yes, hosts)
+        failures += try LostHostFailover.waitUntilStarted(services, exceptOn: host, hosts)
         let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
         let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {

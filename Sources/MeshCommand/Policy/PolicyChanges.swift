@@ -21,7 +21,7 @@ struct PolicyChanges {
     }
 
     struct LostFlow {
-        let flow: Flow
+        let flow: FlowRecordJSON
         let rule: String
     }
 
@@ -149,7 +149,7 @@ struct PolicyChanges {
         _ instances: [Instance], _ after: CompiledPolicy, _ now: PolicyClockReadings
     ) {
         var seen: Set<String> = []
-        for (instance, flow) in Flow.live(of: instances) {
+        for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
             // Count each flow once by its id. A flow from outside has no id, but only one end reports it.
             guard flow.id.isEmpty || seen.insert(flow.id).inserted,
                 let question = question(of: flow, at: instance)
@@ -161,7 +161,7 @@ struct PolicyChanges {
     }
 
     /// Returns the policy query for a live flow, or nil if the flow leaves the mesh or its record has no port.
-    private func question(of flow: Flow, at instance: Instance) -> PolicyQuery? {
+    private func question(of flow: FlowRecordJSON, at instance: Instance) -> PolicyQuery? {
         guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(of: flow.json["src"]) {
             var question = PolicyQuery.forFlow(
@@ -198,7 +198,7 @@ extension DecisionPreview {
     }
 }
 
-extension Flow {
+extension FlowRecordJSON {
     /// Whether the flow carries channel messages between state stores, judging by the rule that permits it.
     var carriesChannels: Bool {
         json["rule"].text.map { $0.hasPrefix("publishes[") || $0.hasPrefix("subscribes[") } ?? false

@@ -74,11 +74,13 @@ struct RecordsVerify: Command {
         }
     }
 
-    private func series() throws(CommandError) -> [RecordSeries] {
-        let files = StoredRecords.all(in: options.directories.paths)
-        guard let subject else { return RecordSeries.all(of: files) }
-        if let status = FileStatus(subject), !status.isDirectory { return [RecordSeries(holding: subject)] }
-        let found = RecordSeries.all(of: files.filter { $0.matchesName(subject) })
+    private func series() throws(CommandError) -> [RotatedRecordFiles] {
+        let files = FlowRecordFile.all(in: options.directories.paths)
+        guard let subject else { return RotatedRecordFiles.series(from: files) }
+        if let status = FileStatus(subject), !status.isDirectory {
+            return [RotatedRecordFiles(holding: subject)]
+        }
+        let found = RotatedRecordFiles.series(from: files.filter { $0.matchesName(subject) })
         guard !found.isEmpty else {
             throw CommandError(
                 "\"\(subject)\" is neither a records file nor a workload with records in "
@@ -111,16 +113,18 @@ struct WrittenLineCounts {
     }
 
     /// Returns the number of lines that the series' sidecar has written, or nil if no running sidecar reports it.
-    func count(of series: RecordSeries) -> Int? { counts[String(series.instance.prefix(16))] }
+    func count(of series: RotatedRecordFiles) -> Int? { counts[String(series.instance.prefix(16))] }
 
-    func isRunning(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }
+    func isRunning(_ series: RotatedRecordFiles) -> Bool {
+        running.contains(String(series.instance.prefix(16)))
+    }
 }
 
 /// The result of verifying a series of rotated flow record files.
 struct SeriesVerdict {
-    private let series: RecordSeries
-    private let chain: RecordChain
-    private let signatures: RecordSignatures
+    private let series: RotatedRecordFiles
+    private let chain: RecordChainVerifier
+    private let signatures: RecordSignatureVerifier
     private let missingAtEnd: Int
     /// Notes about records of other instances that this series' sidecar deleted.
     private let removals: [String]
@@ -134,17 +138,17 @@ struct SeriesVerdict {
         _ open: OpenRecordFiles, written: Int?, bundles: [TrustBundle], mustEnd: Bool
     ) throws(CommandError) {
         series = open.series
-        var chain = RecordChain(mayLackBeginning: series.mayLackBeginning)
-        var signatures = RecordSignatures(
+        var chain = RecordChainVerifier(mayLackBeginning: series.mayLackBeginning)
+        var signatures = RecordSignatureVerifier(
             bundles: bundles, instance: series.instance, mayLackBeginning: series.mayLackBeginning)
         var removals: [String] = []
         try open.readLines { line, end, file, number in
             if RecordLine.isRemovalNotice(line), removals.count < SeriesVerdict.removalsMaximum {
                 removals.append(SeriesVerdict.removalNote(JSON(parsing: Array(line)) ?? .null))
             }
-            let before = chain.previous ?? RecordChain.beginning
-            chain.add(line, end, file: file, number: number)
-            signatures.add(line, end, after: before, file: file, number: number)
+            let before = chain.previous ?? RecordChainVerifier.beginning
+            chain.verifyLine(line, end, file: file, number: number)
+            signatures.verifyLine(line, end, after: before, file: file, number: number)
         }
         chain.finish()
         self.signatures = signatures
@@ -210,7 +214,7 @@ struct SeriesVerdict {
         series.paths.indices.contains(file) ? series.paths[file] : "?"
     }
 
-    private func breakDescription(_ found: RecordChain.Break) -> String {
+    private func breakDescription(_ found: RecordChainVerifier.ChainBreak) -> String {
         switch found.kind {
         case .changed:
             if found.line > 1 {

@@ -12,7 +12,7 @@ struct KnownNames {
 
     /// Collects the workloads that run here or in guests, the local workloads' peers, and the workloads that have flow records here.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
-        var names = Set(StoredRecords.all(in: paths).map(\.workload))
+        var names = Set(FlowRecordFile.all(in: paths).map(\.workload))
         names.formUnion(GuestInstance.all(in: paths).map(\.workload.description))
         for instance in instances {
             names.insert(instance.workload)

@@ -19,7 +19,7 @@ protocol VolumeNamingCommand: NamingCommand {}
 
 enum NameQualifier {
     private static func isBind(_ name: String?, of command: any ParsableCommand) -> Bool {
-        command is any VolumeNamingCommand && name.map(BindPaths.isPath) == true
+        command is any VolumeNamingCommand && name.map(BindMountPathMap.isPath) == true
     }
 
     /// Replaces unqualified names and bind mount paths with `NAMESPACE/NAME`, and returns the new arguments and the command
@@ -35,7 +35,7 @@ enum NameQualifier {
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
                 let full = isBind(name, of: command)
-                    ? BindPaths(.current()).volume(at: name, namespace: project?.namespace)
+                    ? BindMountPathMap(.current()).volume(at: name, namespace: project?.namespace)
                         ?? project?.volume(ofBind: name)
                     : command is any VolumeNamingCommand
                         ? project?.volume(called: name) : project?.workload(called: name)

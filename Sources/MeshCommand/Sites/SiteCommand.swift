@@ -82,7 +82,7 @@ struct SiteRenew: Command {
     func makeOutput() throws -> CommandOutput {
         var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
         guard HostPeer.localHost(options.directories.paths)?.mayRunEverything ?? true else {
-            throw SiteRenewal.withoutKeys
+            throw CertificateRenewalScheduler.withoutKeys
         }
         let plan = report.plan
         let wanted = names.map { $0.lowercased() }
@@ -94,7 +94,8 @@ struct SiteRenew: Command {
             wanted.isEmpty ? CertificateOrder(row.name, in: plan) != nil : wanted.contains(row.name)
         }
         try report.requestCertificates(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
-        let rows = try report.wait(grace: 0, timeout: 300_000, for: isChosen)
+        let rows = try report.waitUntilSettled(
+            graceMilliseconds: 0, timeoutMilliseconds: 300_000, for: isChosen)
         var answer = SiteList.answer(rows, json: options.json)
         answer.exitCode = rows.allSatisfy { $0.state == .served } ? 0 : 1
         return answer
@@ -114,15 +115,15 @@ struct SiteAuthority: Command {
 
     func makeOutput() throws -> CommandOutput {
         let directories = options.directories
-        let store = try SiteStore(directories.paths)
+        let store = try SiteRecordStore(directories.paths)
         guard let root = store[.authority] else {
             throw CommandError(
                 "the domain has no certificate authority of its own yet",
                 fix: "apply a site with authority: own first")
         }
         if replace {
-            guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
-            try store.add([try PrivateSiteAuthority.makeRoot(replacing: root, directories.paths)])
+            guard !root.key.isEmpty else { throw CertificateRenewalScheduler.withoutKeys }
+            try store.addLocalRecords([try PrivateSiteAuthority.makeRoot(replacing: root, directories.paths)])
         }
         let certificate = (store[.authority] ?? root).certificate
         return CommandOutput(

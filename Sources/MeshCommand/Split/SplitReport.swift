@@ -44,10 +44,10 @@ struct SplitReport {
 
     private mutating func countOpenedFlows(since: String, _ paths: MeshPaths) {
         var counts = opened
-        _ = StoredRecords.all(in: paths).forEachLine { _, bytes in
+        _ = FlowRecordFile.all(in: paths).forEachLine { _, bytes in
             guard let line = RecordLine(bytes), line.isEqual(line.event, "open"),
                 line.text(line.time) >= since,
-                Edge.name(line.text(line.destination)) == name.description,
+                ConnectionEdge.displayName(ofIdentity: line.text(line.destination)) == name.description,
                 let start = line.bytes.index(of: #""version":""#, from: line.destination.upperBound)
             else { return }
             let first = start + 11

@@ -36,7 +36,7 @@ struct FlowRecordTail {
     private let workload: String
     private let paths: MeshPaths
     private let json: Bool
-    private var followers: [String: (file: StoredRecords, follower: RecordFollower)] = [:]
+    private var followers: [String: (file: FlowRecordFile, follower: RecordFileFollower)] = [:]
 
     /// Starts following the existing record files from their current end.
     init(workload: String, paths: MeshPaths, json: Bool) throws(CommandError) {
@@ -54,28 +54,28 @@ struct FlowRecordTail {
             }
         }
         for file in files {
-            followers[file.path] = (file, RecordFollower(path: file.path, fromEnd: true))
+            followers[file.path] = (file, RecordFileFollower(path: file.path, fromEnd: true))
         }
     }
 
-    private static func files(_ workload: String, _ paths: MeshPaths) -> [StoredRecords] {
-        StoredRecords.all(in: paths).filter { !$0.isRotated && $0.matchesName(workload) }
+    private static func files(_ workload: String, _ paths: MeshPaths) -> [FlowRecordFile] {
+        FlowRecordFile.all(in: paths).filter { !$0.isRotated && $0.matchesName(workload) }
     }
 
     /// Returns the formatted events that were recorded since the last call.
     mutating func newLines() -> String {
         for file in FlowRecordTail.files(workload, paths) where followers[file.path] == nil {
-            followers[file.path] = (file, RecordFollower(path: file.path, fromEnd: false))
+            followers[file.path] = (file, RecordFileFollower(path: file.path, fromEnd: false))
         }
         var text = ""
         for path in followers.keys.sorted() {
             guard let (file, follower) = followers[path] else { continue }
             for line in follower.readNewLines() {
-                guard let tapped = TapLine(line) else { continue }
+                guard let tapped = FlowEventLine(line) else { continue }
                 text +=
                     json
-                    ? tapped.json(toldBy: file.workload, instance: file.instance)
-                    : tapped.text(toldBy: file.workload)
+                    ? tapped.json(reportedBy: file.workload, instance: file.instance)
+                    : tapped.text(reportedBy: file.workload)
             }
         }
         return text

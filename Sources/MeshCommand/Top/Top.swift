@@ -42,11 +42,11 @@ struct Top: Command {
         if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
         var view = try view()
-        var own = TopWatch(paths: view.paths, workload: subject.workload)
+        var own = TopSampler(paths: view.paths, workload: subject.workload)
         let milliseconds = Int(interval * 1_000)
         let query = HostQuery(
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
-        let calls = try view.startRemoteQuery(query, lasts: true)
+        let calls = try view.startRemoteQuery(query, isLongRunning: true)
         var others: [String: JSON] = [:]
         var drawsAt = MonotonicTime.millisecondsExcludingSuspend()
         while true {
@@ -78,16 +78,17 @@ struct Top: Command {
         }
     }
 
-    private func view() throws -> DomainView {
+    private func view() throws -> DomainQuerySession {
         let paths = options.directories.paths
-        return try DomainView(hosts.value, paths, about: subject.workload) {
-            HostReports(paths: paths).knowsWorkload(subject.workload ?? "")
+        return try DomainQuerySession(hosts.value, paths, about: subject.workload) {
+            InspectionQueryHandler(paths: paths).knowsWorkload(subject.workload ?? "")
         }
     }
 
     func makeOutput() throws -> CommandOutput {
         var view = try view()
-        let reports: [(host: String?, report: JSON)] = try TopWatch.reports(of: subject.workload, in: &view)
+        let reports: [(host: String?, report: JSON)] = try TopSampler.collectReports(
+            of: subject.workload, in: &view)
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let json = JSON.object([
@@ -101,7 +102,7 @@ struct Top: Command {
 
     /// Formats the table.
     ///
-    /// - Parameter reports: each host's `TopWatch` report. Cells are looked up by column title, because another release may have
+    /// - Parameter reports: each host's `TopSampler` report. Cells are looked up by column title, because another release may have
     ///   different columns.
     private func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
@@ -118,12 +119,14 @@ struct Top: Command {
             return troubles
                 + (hasHosts ? "No such workload is running.\n" : "No workloads are running here.\n")
         }
-        let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostMetrics.line)
-            .joined()
-        var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
+        let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(
+            HostMetrics.summaryLine
+        )
+        .joined()
+        var table = Table(TopSampler.titles + (hasHosts ? ["HOST"] : []))
         let shown: [JSON] = rows.filter { subject.workload != nil || !fold.hides($0["WORKLOAD"].text ?? "") }
         for row in shown {
-            table.addRow((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
+            table.addRow((TopSampler.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
         let open = reports.flatMap { $0.report["instances"].list }.reduce(0) {
             $0 &+ ($1["flows_open"].integer ?? 0)
@@ -131,7 +134,7 @@ struct Top: Command {
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
             + table.text + fold.note(on: rows.count - shown.count)
-            + RequestsReport.text(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
+            + RequestsReport.tableText(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
     }
 
     /// Crops the text to the terminal's size, and makes each line erase the rest of the previous frame's line.

@@ -58,10 +58,11 @@ struct Trace: Command {
         let unread = records.files(options.directories.paths).forEachLine { file, line in
             let isWanted = wanted.withUnsafeBytes { line.index(of: $0) != nil }
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }
-            search.add(json, workload: file.workload, instance: file.instance)
+            search.addIfMatching(json, workload: file.workload, instance: file.instance)
         }
-        for (instance, flow) in Flow.live(of: try Instance.all(in: options.directories.paths)) {
-            search.add(flow.json, workload: instance.workload, instance: instance.id, isLive: true)
+        for (instance, flow) in FlowRecordJSON.openFlows(of: try Instance.all(in: options.directories.paths))
+        {
+            search.addIfMatching(flow.json, workload: instance.workload, instance: instance.id, isLive: true)
         }
         return (search, unread)
     }

@@ -57,7 +57,7 @@ final class DomainUpgrade {
                 \.hostStatus.host)
             return members.allSatisfy { !$0.isHere || heard.contains($0.name) }
         }
-        let view = try DomainView(knowing: options.value, paths)
+        let view = try DomainQuerySession(knowing: options.value, paths)
         if view.includesOwn { hosts = [own] }
         for host in members.map(\.name).sorted() where options.host.map({ $0.lowercased() == host }) ?? true {
             let known = view.known.first { $0.hostStatus.host == host }
@@ -165,7 +165,7 @@ final class DomainUpgrade {
     private func sendRequest(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
         let pieces = source.chunkReader(of: request.files)
         guard host != own, let socket else {
-            return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
+            return try UpgradeService(paths: paths).handleRequest(request, nextChunk: pieces, send: take)
         }
         _ = socket.launch.drainStandardError()
         let link = try HostLink(try socket.dial(host, milliseconds: 60_000, retries: true), to: host, paths)

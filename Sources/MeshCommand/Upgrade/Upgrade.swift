@@ -60,7 +60,7 @@ struct Upgrade: Command {
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()
-        let pins: String = PinnedOrders.upgradeNotes(options.directories.paths).map {
+        let pins: String = LegacyOrderPinning.upgradeNotes(options.directories.paths).map {
             Table.sanitized($0) + "\n"
         }
         .joined()

@@ -27,8 +27,8 @@ extension ProgramTarget {
         {
             return nil
         }
-        var view = try DomainView(knowing: options.value, paths)
-        let meant = view.workloads(called: name)
+        var view = try DomainQuerySession(knowing: options.value, paths)
+        let meant = view.workloads(matching: name)
         guard meant.count <= 1 else {
             throw CommandError(
                 "\"\(name)\" matches several workloads",
@@ -37,7 +37,7 @@ extension ProgramTarget {
         guard let workload = meant.first else {
             // No managed workload matches, so query the other hosts: the instance may have been started manually, or be named by
             // its id.
-            view.chooseHosts(for: [])
+            view.chooseHostsToQuery(for: [])
             let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
                 try ProgramTarget.rejectLocalFallback(unless: view, name)
@@ -91,7 +91,7 @@ extension ProgramTarget {
     }
 
     private static func check(
-        _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainView
+        _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainQuerySession
     ) throws(CommandError) {
         let name = host.hostStatus.host
         guard host.isAlive else {
@@ -110,7 +110,9 @@ extension ProgramTarget {
     }
 
     /// Prints the view's warning, and throws if `--host` names another host. The command must not fall back on this host in that case.
-    private static func rejectLocalFallback(unless view: DomainView, _ name: String) throws(CommandError) {
+    private static func rejectLocalFallback(unless view: DomainQuerySession, _ name: String)
+        throws(CommandError)
+    {
         StandardError.write(view.warning)
         guard view.includesOwn else {
             throw CommandError(

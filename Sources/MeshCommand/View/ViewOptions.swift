@@ -15,7 +15,7 @@ struct ViewOptions: ParsableArguments {
     }
 }
 
-extension DomainView {
+extension DomainQuerySession {
     /// Prints the pending warning to standard error immediately, for long-running commands.
     mutating func printWarning() { StandardError.write(takeWarning()) }
 }

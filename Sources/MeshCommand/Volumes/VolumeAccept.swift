@@ -49,17 +49,17 @@ struct VolumeAccept: Command {
                 "no volume of \(group.title) is blocked on a reachable host "
                     + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")
         }
-        try VolumeRecovery.accept(group, hosts)
+        try VolumeRecovery.acceptBlockedVolumes(group, hosts)
         return VolumeOutcome(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText("accepted with its current contents", json: "is accepted as it is")
         ).answer(json: options.json)
     }
 
-    private func resolveSplit(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws
+    private func resolveSplit(_ split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts) throws
         -> CommandOutput
     {
-        try VolumeSplitResolution.run(split, on: host, hosts)
+        try VolumeSplitResolution.resolve(split, inFavorOf: host, hosts)
         var outcomes = WorkloadOutcomes()
         for member in try VolumeSplitResolution.connectedGroup(split, hosts).members where !member.isStopped {
             outcomes.add(member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts)

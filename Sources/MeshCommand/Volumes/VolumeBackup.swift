@@ -115,7 +115,7 @@ struct VolumeBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw CommandError(
-                "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "check the free disk space at the destination")
         }
         guard DurableFileOperations.sync(draft), DurableFileOperations.rename(draft, to: file) else {

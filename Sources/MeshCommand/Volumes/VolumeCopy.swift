@@ -33,7 +33,8 @@ struct VolumeCopy: Command {
             try HostLink(to: group.home, options.directories.paths)
         }
         guard
-            case .renewed(let holders, _, let pause) = try link.renew(group.volumes[0], to: "", isLast: false)
+            case .renewed(let holders, _, let pause) = try link.requestCopyUpdate(
+                group.volumes[0], to: "", isLast: false)
         else { throw HostMessage.unexpected }
         let problems: String = holders.compactMap { prefetchImages($0, for: group, hosts) }.joined()
         let facts = JSON.object([

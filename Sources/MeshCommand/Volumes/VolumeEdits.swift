@@ -51,11 +51,11 @@ struct VolumeEdits: Command {
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let target = try EditTarget(volume, paths)
-        let bind: RelocatedBindMount = target.bind(in: try editedDirectory(of: target, paths))
+        let bind: RelocatedBindMount = target.bindMount(in: try editedDirectory(of: target, paths))
         let edits = BindEdits(bind, paths)
-        if discard { return output(try edits.discardBlocked().map { ($0, "discarded") }, bind) }
+        if discard { return output(try edits.discardBlockedEdits().map { ($0, "discarded") }, bind) }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
-        let found: RelocatedBindMount.Edits = edits.preview(with: chosen)
+        let found: RelocatedBindMount.Edits = edits.preview(including: chosen)
         let advice = EditAdvice(bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.error(of: found) }
         guard !found.isTooLarge else {
@@ -78,7 +78,7 @@ struct VolumeEdits: Command {
         var rest: RelocatedBindMount.Edits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
         guard rest.openFiles.isEmpty else { throw advice.error(of: rest) }
-        try edits.overwrite(with: chosen)
+        try edits.deliverOverwritingConflicts(including: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
             result.warning += Table.sanitized("mesh: \(CommandError(what, fix: fix))") + "\n"
@@ -134,7 +134,9 @@ struct VolumeEdits: Command {
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])
-        for (path, state) in files { table.addRow([BindPaths.displayPath(bind.paths(of: [path])), state]) }
+        for (path, state) in files {
+            table.addRow([BindMountPathMap.displayPath(bind.abbreviatedPathList(of: [path])), state])
+        }
         return CommandOutput(text: table.text)
     }
 }

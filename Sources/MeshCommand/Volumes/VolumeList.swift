@@ -35,7 +35,9 @@ struct VolumeList: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let warning = OrphanedLayerCleanup.sweep(paths).map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
+        let warning = OrphanedLayerCleanup.cleanUpOrphanedLayers(paths).map {
+            Table.sanitized("mesh: \($0)") + "\n"
+        }.joined()
         let domain = DomainHosts.connectIfSynced(paths)
         let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.volumeGroups() ?? []
@@ -52,7 +54,7 @@ struct VolumeList: Command {
             }
         }
         let rows = try rows(groups, hosts, held.map(\.record).filter(\.isCopy), own: own) + aside
-        let binds: [String: String] = BindPaths(paths).all
+        let binds: [String: String] = BindMountPathMap(paths).all
         let hasBinds: Bool = rows.contains { binds[$0.volume] != nil }
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
         var table = Table(
@@ -75,11 +77,11 @@ struct VolumeList: Command {
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : [])
-                    + (hasBinds ? [binds[row.volume].map(BindPaths.displayPath) ?? "-"] : []))
+                    + (hasBinds ? [binds[row.volume].map(BindMountPathMap.displayPath) ?? "-"] : []))
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", trouble,
                 record?.takeover?.takeoverDescription(on: row.host) ?? "", takeover?.line ?? "",
-                ManagedVolume.advice(onAside: row.volume) ?? "",
+                ManagedVolume.laterWritesAdvice(forVersion: row.volume) ?? "",
             ]
             where !note.isEmpty {
                 notes += Table.sanitized("\(row.volume): \(note)") + "\n"
@@ -96,7 +98,9 @@ struct VolumeList: Command {
             text: rows.isEmpty
                 ? "No volumes are stored here.\n"
                 : table.text + notes
-                    + MovedBinds.unusedDirectoryMessages(of: nil, paths).map { Table.sanitized($0) + "\n" }
+                    + MovedBindMountReport.unusedDirectoryMessages(of: nil, paths).map {
+                        Table.sanitized($0) + "\n"
+                    }
                     .joined(),
             warning: warning)
     }

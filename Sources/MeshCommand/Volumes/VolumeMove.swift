@@ -29,16 +29,16 @@ struct VolumeMove: Command {
         let hostStatus = try HostStatusLookup.hostStatus(of: host, hosts)
         var outcome: OutcomeText = OutcomeText("already on \(host)", json: "is on \(host) already")
         if hosts.scope == .domain, group.home != host {
-            guard group.copyCandidates(among: try hosts.allHosts()).contains(host), hostStatus.duty == .open
+            guard group.copyCandidateHosts(in: try hosts.allHosts()).contains(host), hostStatus.duty == .open
             else {
                 throw CommandError(
                     "cannot move \(group.title) to \(host): \(try group.ineligibilityReason(to: hostStatus, hosts))",
                     fix: "choose another host")
             }
             outcome = try GroupMove(group, to: host, hosts).perform(
-                returns: group.isReturnToOrigin(to: hostStatus))
+                returnsToOrigin: group.isReturnToOrigin(to: hostStatus))
         } else if hosts.scope == .domain, group.isReturnToOrigin(to: hostStatus) {
-            outcome = try GroupMove(group, to: host, hosts).perform(returns: true)
+            outcome = try GroupMove(group, to: host, hosts).perform(returnsToOrigin: true)
         }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }),

@@ -16,7 +16,7 @@ struct VolumeRemove: Command {
 
     func makeOutput() throws -> CommandOutput {
         let removal: VolumeRemoval = try VolumeRemoval(of: names, options.directories.value)
-        try removal.waitUntilReported()
+        try removal.waitUntilHostsReportRemoval()
         return removal.answer(json: options.json)
     }
 }

@@ -37,7 +37,7 @@ struct Why: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        var report = try WhyReport(about: workload, hosts: hosts.value, paths)
+        var report = try RefusedConnectionsReport(about: workload, hosts: hosts.value, paths)
         if let workload, !report.knowsWorkload {
             report.view.printWarning()
             throw CommandError(

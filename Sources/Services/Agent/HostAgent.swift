@@ -41,17 +41,17 @@ final class HostAgent {
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
     private var volumes = VolumeJobs(.current())
-    private var troubles = DomainTroubles()
+    private var troubles = DomainAlertMonitor()
 
     static func run() -> Never {
-        do { try HostAgent().serve() } catch { log("agent exiting", error) }
+        do { try HostAgent().serve() } catch { logError("agent exiting", error) }
         exit(1)
     }
 
     /// The agent's listener, and the channel to the workload that provides it.
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
-    private static func log(_ subject: String, _ error: any Error) {
+    private static func logError(_ subject: String, _ error: any Error) {
         AgentLog.write("\(subject): \(CommandError(error))")
     }
 
@@ -67,8 +67,8 @@ final class HostAgent {
             guard !polled[1].isReady else {
                 throw CommandError("mesh/agent-\(host) exited", fix: "it will be restarted")
             }
-            reap()
-            if polled[0].isReady { accept() }
+            reapChildren()
+            if polled[0].isReady { acceptHostConnection() }
             if polled[2].isReady { caller.serveRequest() }
             if polled[3].isReady, watch?.waitForChange(milliseconds: 0) == true {
                 backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
@@ -81,8 +81,8 @@ final class HostAgent {
             caller.releaseWorkloadIfStale()
             // Exit if the host has left its domain.
             if socket != nil, ImageServerWorkload.localHostName(paths) != host { return }
-            do { try reconcile() } catch {
-                HostAgent.log("volumes", error)
+            do { try reconcileJobs() } catch {
+                HostAgent.logError("volumes", error)
                 backoff.noteChange(at: reconciledAt)
             }
             nextReconcileAt = nextReconcileTime(after: reconciledAt)
@@ -102,24 +102,24 @@ final class HostAgent {
 
     // MARK: Processes
 
-    private func accept() {
+    private func acceptHostConnection() {
         guard let connection = Socket.acceptBlocking(from: descriptors[0]) else { return }
         defer { close(connection) }
         guard connections.count < RequestSlots.connectionsMaximum else { return }
-        if let child = fork(
+        if let child = forkWorker(
             "request from another host", { try RequestRouter(connection, paths).serve(in: slots) })
         {
             connections.insert(child)
         }
     }
 
-    private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
+    private func forkWorker(_ subject: String, _ body: () throws -> Void) -> pid_t? {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             for descriptor in descriptors + jobs.values.map(\.pidfd) { close(descriptor) }
             watch = nil
             caller.prepareForkedJob()
             do { try body() } catch {
-                HostAgent.log(subject, error)
+                HostAgent.logError(subject, error)
                 return 1
             }
             return 0
@@ -127,30 +127,30 @@ final class HostAgent {
     }
 
     /// Starts a job, unless it is already running or not yet due.
-    private func start(_ job: AgentJob) {
+    private func startIfDue(_ job: AgentJob) {
         guard
-            schedule.begin(
+            schedule.beginIfDue(
                 job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: .current())
         else { return }
-        guard let process = fork(job.subject, job.body) else {
-            return schedule.end(job.key, hasSucceeded: false, at: .current())
+        guard let process = forkWorker(job.subject, job.body) else {
+            return schedule.recordCompletion(job.key, hasSucceeded: false, at: .current())
         }
         jobs[process] = (job.key, mesh_pidfd_open(process))
     }
 
-    private func start(
+    private func startIfDue(
         _ subject: String, retry: MonotonicTime.Duration = .seconds(15), _ body: @escaping () throws -> Void
     ) {
-        start(AgentJob(subject, retry: retry, body))
+        startIfDue(AgentJob(subject, retry: retry, body))
     }
 
-    private func reap() {
+    private func reapChildren() {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
             connections.remove(child)
             guard let (key, pidfd) = jobs.removeValue(forKey: child) else { continue }
             close(pidfd)
-            schedule.end(key, hasSucceeded: status == 0, at: .current())
+            schedule.recordCompletion(key, hasSucceeded: status == 0, at: .current())
             // Finishing a volume job may make another job due.
             if case .volume = key { backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend()) }
         }
@@ -158,7 +158,7 @@ final class HostAgent {
 
     // MARK: Jobs
 
-    private func reconcile() throws {
+    private func reconcileJobs() throws {
         let paths: MeshPaths = paths
         let ownName = ImageServerWorkload.localHostName(paths)
         // Look the domain up only once. If the domain appeared between two lookups, the snapshots of its volume groups would seem
@@ -166,13 +166,13 @@ final class HostAgent {
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
-        if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
+        if hasSites { startIfDue("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // Exit if there is no work, because the agent's queries would keep an idle runner alive.
         if !hasSites, DomainHosts.connectIfRunning(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
-        let view: VolumeView? = try domain?.volumeView()
-        for job in volumes.desiredJobs(for: groups, domain, view) { start(job) }
+        let view: DomainVolumeView? = try domain?.volumeView()
+        for job in volumes.desiredJobs(for: groups, domain, view) { startIfDue(job) }
         host = ownName ?? ""
         guard let domain, let ownName, let hosts = view?.hosts else { return }
         // The job's key includes a hash of the orders and assignments, so a change skips the delay between
@@ -180,11 +180,11 @@ final class HostAgent {
         var hasher = Hasher()
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
-        start("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+        startIfDue("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             if let domain = DomainHosts.connectIfSynced(paths) {
-                try FrozenFileOrderRepair.repairOrders(domain)
+                try EmbeddedFileOrderRepair.repairOrders(domain)
             }
-            try FrozenFileOrderRepair.setDirectoriesAside(paths)
+            try EmbeddedFileOrderRepair.setAsideFrozenDirectories(paths)
         }
         if socket == nil, hosts.count > 1 {
             socket = try HostAgentSocketProvider(listeningAs: ownName, paths)
@@ -192,37 +192,37 @@ final class HostAgent {
         // Add this host's refusals to the hash. They change when a sealed order becomes decryptable, and that must also trigger a
         // fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
-        start("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            ProjectStore(paths).removeUnreferenced()
-            try ProjectTransfer(paths).fetchMissing()
+        startIfDue("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+            ProjectArchiveStore(paths).removeUnreferencedArchives()
+            try ProjectArchiveTransfer(paths).fetchMissingArchives()
         }
         fetchStandbyImages()
-        if let view { try troubles.writeCurrentTroubles(groups, view, domain) }
+        if let view { try troubles.writeAlertConditions(groups, view, domain) }
     }
 
     private func fetchStandbyImages() {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         let namespaces: Set<String> = StandbyImages.namespaces(of: copies)
         guard !namespaces.isEmpty else { return }
-        start("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
-            try StandbyImages.fetch(of: namespaces, paths)
+        startIfDue("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
+            try StandbyImages.fetchImages(ofNamespaces: namespaces, paths)
         }
     }
 }
 
 /// Dispatches the hidden subcommands that run the agent and its worker processes.
-package enum AgentProcesses {
-    package static func runIfNamed(_ words: [String]) {
+package enum AgentSubcommandDispatcher {
+    package static func runIfRequested(_ words: [String]) {
         OrphanedLayerCleanup.runIfRequested(words)
         switch words.first {
         case HostAgent.subcommand: HostAgent.run()
         case HostAgentSocketProvider.subcommand:
             HostAgentSocketProvider.runHelperProgram(isCaller: words.count > 1)
-        case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
-        case VolumeCheckRequest.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
-        case MeshPaths.ownFilesSubcommand: ContainerLayerData.markForReboot(Set(words.dropFirst()))
+        case SnapshotWorker.subcommand: SnapshotWorker.runSubcommand(Array(words.dropFirst()))
+        case VolumeCheckRequest.subcommand: VolumeExaminer.runSubcommand(Array(words.dropFirst()))
+        case MeshPaths.ownFilesSubcommand: ContainerLayerData.updateLocalDataMarkers(Set(words.dropFirst()))
         case VolumeRecord.lastCopiesSubcommand: ShutdownCopySender.run()
-        case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
+        case MarkerAttribute.subcommand: MarkerAttribute.runSubcommand(Array(words.dropFirst()))
         default: return
         }
     }

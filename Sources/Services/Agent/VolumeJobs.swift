@@ -12,7 +12,7 @@ import Workloads
 package struct VolumeJobs {
     private let paths: MeshPaths
     package private(set) var controller = VolumeController()
-    private var unusedSnapshots = UnusedSnapshots()
+    private var unusedSnapshots = UnusedSnapshotTracker()
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
@@ -21,14 +21,16 @@ package struct VolumeJobs {
     /// - Parameters:
     ///   - groups: the volume groups of this host's local orders and of the domain's orders.
     ///   - domain: nil if this host is not in a domain.
-    package mutating func desiredJobs(for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumeView?)
+    package mutating func desiredJobs(
+        for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: DomainVolumeView?
+    )
         -> [AgentJob]
     {
-        let decided: [VolumeJob] = controller.decide(
+        let decided: [VolumeJob] = controller.dueJobs(
             groups, view, localState(of: groups, domain), at: .current())
         var jobs: [AgentJob] = decided.compactMap { [self] job in
-            groups.first(where: job.isFor).map { group in
-                AgentJob(job, subject: subject(of: job, group)) { try self.execute(job, group, view) }
+            groups.first(where: job.matchesGroup).map { group in
+                AgentJob(job, subject: logDescription(of: job, group)) { try self.execute(job, group, view) }
             }
         }
         guard let view else { return jobs }
@@ -44,12 +46,13 @@ package struct VolumeJobs {
     /// Returns the jobs that finish or remove interrupted transfers, and that remove the snapshots that no group needs.
     private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
         let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
-        var jobs: [AgentJob] = copies.filter { StoredVolumeCopy.isUnfinished($0, paths) }.map { record in
+        var jobs: [AgentJob] = copies.filter { StoredVolumeCopy.hasUnfinishedTransfer($0, paths) }.map {
+            record in
             AgentJob("the copy of \(record.volumes[0])") { [paths] in
                 _ = try StoredVolumeCopy(of: record.volumes, paths)
             }
         }
-        let unfinished: [String] = StoredVolumeCopy.abandonedDirectories(besides: copies, paths)
+        let unfinished: [String] = StoredVolumeCopy.abandonedDirectories(excluding: copies, paths)
         if !unfinished.isEmpty {
             jobs.append(AgentJob("unfinished copies") { StoredVolumeCopy.remove(abandoned: unfinished) })
         }
@@ -57,7 +60,7 @@ package struct VolumeJobs {
         let candidates: [String] = FileBytes.entryNames(inDirectory: paths.snapshotsDirectory)
             .filter { $0.hasPrefix("own-") && !$0.hasSuffix(".lock") }
             .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
-        let unused: [String] = unusedSnapshots.removable(among: candidates, at: .current())
+        let unused: [String] = unusedSnapshots.removableSnapshots(currentlyUnused: candidates, at: .current())
         if !unused.isEmpty {
             jobs.append(AgentJob("old snapshots") { for path in unused { _ = try? removeTree(path) } })
         }
@@ -80,13 +83,17 @@ package struct VolumeJobs {
                 if !localVolumes.isEmpty, !VolumeWriters(of: localVolumes, in: paths).launches.isEmpty {
                     local.written.formUnion(localVolumes)
                 }
-                if FileStatus(CopySender.receipt(group, paths)) != nil { local.moved.insert(group.volumes) }
+                if FileStatus(CopySender.moveReceiptPath(group, paths)) != nil {
+                    local.moved.insert(group.volumes)
+                }
                 continue
             }
             if let backup = ScheduledBackup(group, paths), backup.isDue {
                 local.dueBackups[group.volumes] = backup.name
             }
-            if group.copies > 1 { local.servers[group.volumes] = LogSender.serverProcess(of: group, paths) }
+            if group.copies > 1 {
+                local.servers[group.volumes] = PostgresLogSender.serverProcess(of: group, paths)
+            }
             if hasStaleSnapshot(group) { local.staleSnapshots.insert(group.volumes) }
         }
         return local
@@ -98,7 +105,7 @@ package struct VolumeJobs {
     }
 
     /// Describes a job for log messages.
-    private func subject(of job: VolumeJob, _ group: VolumeGroup) -> String {
+    private func logDescription(of job: VolumeJob, _ group: VolumeGroup) -> String {
         switch job.kind {
         case .takeOver: "the takeover of \(group.title) from \(group.home) in epoch \(group.epoch)"
         case .repair: "the stale order of \(group.title) for \(group.home) in epoch \(group.epoch)"
@@ -114,24 +121,27 @@ package struct VolumeJobs {
     }
 
     /// Executes a job. Called in the job's child process.
-    private func execute(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
+    private func execute(_ job: VolumeJob, _ group: VolumeGroup, _ view: DomainVolumeView?) throws {
         switch job.kind {
         case .takeOver(let host):
-            if let line = try HomeChange.takeOver(job, by: host, paths) { AgentLog.write(line) }
+            if let line = try HomeHostOrderWriter.failOver(job, to: host, paths) { AgentLog.write(line) }
         case .repair(let home):
-            if let line = try HomeChange.repair(job, home: home, paths) { AgentLog.write(line) }
-        case .regroup(let keys): try HomeChange.regroup(job, by: keys, paths)
-        case .examine: try VolumeExaminer(group, paths).verify(group)
+            if let line = try HomeHostOrderWriter.reassignHomeHost(job, to: home, paths) {
+                AgentLog.write(line)
+            }
+        case .regroup(let keys): try HomeHostOrderWriter.updateGroupKeys(job, to: keys, paths)
+        case .examine: try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
         case .renewCopies:
-            if let view { _ = try CopySender.renew(group, in: view, tries: 1, isRoutine: true, paths) }
-        case .sendLog(let host, let server): try LogSender(group, to: host, server: server, paths).run()
+            if let view { _ = try CopySender.updateCopies(group, in: view, tries: 1, isRoutine: true, paths) }
+        case .sendLog(let host, let server):
+            try PostgresLogSender(group, to: host, server: server, paths).run()
         case .dropCopies:
             if hasStaleSnapshot(group) { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
-            try VolumeExaminer(group, paths).verify(group)
-            if let view { CopySender.dropSurplusCopies(group, besides: [], view, paths) }
+            try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
+            if let view { CopySender.dropSurplusCopies(group, except: [], view, paths) }
         case .retire: try MovedVolumeCleanup.removeOrSetAside(group, paths)
         case .abandonRestore(let volumes):
-            try MovedVolumeCleanup.setAside(restored: volumes, of: group, paths)
+            try MovedVolumeCleanup.setAsideUnusedRestores(restored: volumes, of: group, paths)
         case .backUp: try ScheduledBackup(group, paths)?.run(isForced: false)
         }
     }

@@ -78,12 +78,12 @@ package struct BackupRules {
     }
 
     /// Returns the backup with the newest data of `volume`.
-    package func newest(of volume: String) -> Backup? { rankedBackups(volume).last?.backup }
+    package func newestDataBackup(of volume: String) -> Backup? { rankedBackups(volume).last?.backup }
 
     /// Returns the chosen backup of a volume, or nil if none matches or an ID prefix matches several.
     package func backup(of volume: String, _ choice: Choice) -> Backup? {
         switch choice {
-        case .newest: return newest(of: volume)
+        case .newest: return newestDataBackup(of: volume)
         case .time(let seconds): return rankedBackups(volume).last { $0.backup.seconds <= seconds }?.backup
         case .round(let seconds):
             let next: Backup? = backups.first {
@@ -113,7 +113,7 @@ package struct BackupRules {
     }
 
     /// Returns the backup of `volume` that was made last.
-    package func last(of volume: String) -> Backup? {
+    package func lastMadeBackup(of volume: String) -> Backup? {
         let all: [(backup: Backup, rank: Rank)] = rankedBackups(volume)
         let highest: UInt64? = all.map(\.rank.number).max()
         let latest = Set(all.filter { $0.rank.number == highest }.map(\.backup))
@@ -121,7 +121,7 @@ package struct BackupRules {
     }
 
     /// Returns the tags for a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH:NUMBER`.
-    package func tags(of volumes: [String], _ lineages: [String: VolumeLineage]) -> [String] {
+    package func newBackupTags(for volumes: [String], _ lineages: [String: VolumeLineage]) -> [String] {
         volumes
             + volumes.compactMap { volume in
                 guard let lineage = lineages[volume] else { return nil }
@@ -133,7 +133,7 @@ package struct BackupRules {
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
                 let number: UInt64 = (ranks.map(\.number).max() ?? 0) + 1
-                return BackupRules.prefix(volume)
+                return BackupRules.lineageTagPrefix(volume)
                     + "\(lineage.id):\(generation):\(lineage.point.epoch):\(number)"
             }
     }
@@ -154,14 +154,14 @@ package struct BackupRules {
         return own.dropLast(count)
     }
 
-    private static func prefix(_ volume: String) -> String {
+    private static func lineageTagPrefix(_ volume: String) -> String {
         "lineage=\(volume.split(separator: "/").last ?? ""):"
     }
 
     /// Returns a volume's backups, with the newest data last. A backup of an earlier release has no lineage tag, and takes the
     /// rank of the backups around it.
     private func rankedBackups(_ volume: String) -> [(backup: Backup, rank: Rank)] {
-        let prefix: String = BackupRules.prefix(volume)
+        let prefix: String = BackupRules.lineageTagPrefix(volume)
         func rank(_ backup: Backup) -> Rank? {
             let numbers: [UInt64] =
                 backup.tags.first { $0.hasPrefix(prefix) }?.dropFirst(prefix.count).split(separator: ":")

@@ -30,7 +30,7 @@ package enum CopyRules {
     }
 
     /// Returns whether a record has the same source host, epoch and lineage points as the stored copy.
-    package static func isSame(_ record: VolumeRecord, as held: VolumeRecord) -> Bool {
+    package static func isSameVersion(_ record: VolumeRecord, as held: VolumeRecord) -> Bool {
         record.source == held.source && record.epoch == held.epoch
             && record.lineages.count == held.lineages.count
             && held.lineages.allSatisfy { volume, own in
@@ -40,7 +40,9 @@ package enum CopyRules {
 
     /// Returns the lineages of a copy after it has received a snapshot: the later of the two for each volume, because log
     /// shipping continues during a transfer.
-    package static func lineages(after offer: [String: VolumeLineage], over held: [String: VolumeLineage])
+    package static func mergedLineages(
+        after offer: [String: VolumeLineage], over held: [String: VolumeLineage]
+    )
         -> [String: VolumeLineage]
     {
         Dictionary(
@@ -56,7 +58,7 @@ package enum CopyRules {
     /// Returns whether local data may be deleted, because another host has a descendant of each volume.
     ///
     /// - Parameter others: the lineages as that host reported them over a link. A host status never justifies a deletion.
-    package static func mayDelete(_ own: [String: VolumeLineage], beside others: [String: VolumeLineage])
+    package static func mayDelete(_ own: [String: VolumeLineage], givenRemote others: [String: VolumeLineage])
         -> Bool
     {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
@@ -65,7 +67,8 @@ package enum CopyRules {
     /// Returns whether `older`, a copy of a previous set of volumes, is redundant. That is the case if each of its volumes is in
     /// `offer`, in a newer copy, or in no group.
     package static func isSuperseded(
-        _ older: VolumeRecord, by offer: VolumeRecord, among copies: [VolumeRecord], _ groups: [VolumeGroup]
+        _ older: VolumeRecord, by offer: VolumeRecord, localCopies copies: [VolumeRecord],
+        _ groups: [VolumeGroup]
     ) -> Bool {
         older.volumes.allSatisfy { volume in
             offer.volumes.contains(volume) || !groups.contains { $0.volumes.contains(volume) }
@@ -78,7 +81,7 @@ package enum CopyRules {
     /// Returns the volumes of a copy that no service mounts any more, and that have no other copy on this host. Their copy is
     /// retained for as long as their home host has them, as it does after `mesh down`.
     package static func unmountedVolumes(
-        of copy: VolumeRecord, among copies: [VolumeRecord], _ view: VolumeView
+        of copy: VolumeRecord, localCopies copies: [VolumeRecord], _ view: DomainVolumeView
     )
         -> [String]
     {
@@ -97,10 +100,10 @@ package enum CopyRules {
     ///   - copies: all copies on this host.
     ///   - atHome: fetches the lineages of all volumes on the home host.
     package static func mayDelete(
-        _ copy: VolumeRecord, after offered: [String: VolumeLineage], among copies: [VolumeRecord],
-        atHome: () throws -> [String: VolumeLineage]
+        _ copy: VolumeRecord, after offered: [String: VolumeLineage], localCopies copies: [VolumeRecord],
+        homeLineages atHome: () throws -> [String: VolumeLineage]
     ) rethrows -> Bool {
-        guard mayDelete(copy.lineages.filter { offered[$0.key] != nil }, beside: offered) else {
+        guard mayDelete(copy.lineages.filter { offered[$0.key] != nil }, givenRemote: offered) else {
             return false
         }
         let left: [String: VolumeLineage] = copy.lineages.filter { volume, own in
@@ -109,6 +112,6 @@ package enum CopyRules {
                     $0.volumes != copy.volumes && $0.lineages[volume]?.descends(from: own) == true
                 }
         }
-        return try left.isEmpty || mayDelete(left, beside: atHome())
+        return try left.isEmpty || mayDelete(left, givenRemote: atHome())
     }
 }

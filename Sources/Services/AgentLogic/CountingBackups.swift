@@ -7,17 +7,17 @@ import Workloads
 
 extension BackupSettings {
     /// Returns a hash that identifies a backup key without revealing it.
-    package static func id(ofKey text: String) -> String {
+    package static func keyFingerprint(of text: String) -> String {
         BLAKE2b.hash(Array("mesh backup key \(text)".utf8)).prefix(12).hex
     }
 
     /// The ID of the configured password, or else of the key that mesh manages.
-    package var usedKeyID: String { password.isEmpty ? keyID : BackupSettings.id(ofKey: password) }
+    package var usedKeyID: String { password.isEmpty ? keyID : BackupSettings.keyFingerprint(of: password) }
 }
 
 extension VolumeRecord {
     /// Returns a short hash of `texts` that is independent of their order.
-    package static func key(of texts: [String]) -> String {
+    package static func shortHash(of texts: [String]) -> String {
         SHA256.hash(Array(texts.sorted().joined(separator: " ").utf8)).prefix(8).hex
     }
 }
@@ -25,10 +25,10 @@ extension VolumeRecord {
 extension VolumeRecord.BackupStatus {
     /// Returns this status if its backups were made at the configured destination with the configured key, and otherwise an empty
     /// status. A host that may not run the service can't decrypt the location, and so trusts the home host's status.
-    package func matching(for settings: BackupSettings) -> VolumeRecord.BackupStatus {
+    package func resetUnlessMatching(_ settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()
-        fresh.location = VolumeRecord.key(of: [settings.repository, settings.usedKeyID])
+        fresh.location = VolumeRecord.shortHash(of: [settings.repository, settings.usedKeyID])
         return location == fresh.location ? self : fresh
     }
 }
@@ -38,17 +38,18 @@ extension VolumeGroup {
     package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 
     /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
-    func backupTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.matching(for: $0).time } ?? 0
+    func lastBackupTime(of record: VolumeRecord?) -> UInt64 {
+        backups.first.flatMap { record?.backups.resetUnlessMatching($0).time } ?? 0
     }
 
-    /// Like `backupTime`, but includes the backups that a previous home host has made.
-    func restorableTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.matching(for: $0) }.map { max($0.time, $0.formerTime) } ?? 0
+    /// Like `lastBackupTime`, but includes the backups that a previous home host has made.
+    func lastRestorableBackupTime(of record: VolumeRecord?) -> UInt64 {
+        backups.first.flatMap { record?.backups.resetUnlessMatching($0) }.map { max($0.time, $0.formerTime) }
+            ?? 0
     }
 
     /// Returns the data volumes that are in no backup at the current destination, such as one that was added since the last backup.
     package func volumesWithoutBackup(_ record: (String) -> VolumeRecord?) -> [String] {
-        backups.isEmpty ? [] : dataVolumes.filter { backupTime(of: record($0)) == 0 }
+        backups.isEmpty ? [] : dataVolumes.filter { lastBackupTime(of: record($0)) == 0 }
     }
 }

@@ -32,7 +32,7 @@ package enum DataDirectoryHeuristic {
     /// Returns the outermost directories that appear to hold data, and their sizes.
     ///
     /// - Parameter files: the changed files, with their paths inside the container.
-    package static func directories(of files: [(path: String, bytes: Int)]) -> [(
+    package static func likelyDataDirectories(in files: [(path: String, bytes: Int)]) -> [(
         directory: String, bytes: Int
     )] {
         var sizes: [String: Int] = [:]

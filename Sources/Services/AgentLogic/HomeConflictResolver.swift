@@ -13,12 +13,12 @@ import Placement
 import Workloads
 
 package struct HomeConflictResolver {
-    private let view: VolumeView
+    private let view: DomainVolumeView
     /// The groups whose home hosts conflict, keyed by each group's workloads. A value lists all groups that are connected to that
     /// group through shared volumes or group keys.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
-    package init(among groups: [VolumeGroup], _ view: VolumeView) {
+    package init(among groups: [VolumeGroup], _ view: DomainVolumeView) {
         self.view = view
         var tied: [String: [VolumeGroup]] = [:]
         for group in groups where !group.home.isEmpty {
@@ -37,12 +37,13 @@ package struct HomeConflictResolver {
     }
 
     /// Returns the home host that new orders for the group should name, or nil if no new orders are needed.
-    package func nextHome(of group: VolumeGroup) -> String? {
+    package func correctedHomeHost(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
             guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return nil }
-            return hasRival(group) ? group.home : firstOfLaterHomes(of: group)
+            return hasCompetingHomeHost(group) ? group.home : chooseAmongLaterHomeHosts(of: group)
         }
-        guard HomeConflictResolver.areLeasesConsistent(of: whole, view), let winner = winner(of: whole),
+        guard HomeConflictResolver.areLeasesConsistent(of: whole, view),
+            let winner = winningHomeHost(of: whole),
             winner != group.home
         else {
             return nil
@@ -52,29 +53,29 @@ package struct HomeConflictResolver {
 
     /// Returns a single home host for connected groups that their orders and stale leases would otherwise put on different hosts.
     /// Returns nil if there is no such conflict, or no winner.
-    func commonHome(of group: VolumeGroup) -> String? {
+    func commonHomeHost(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
             let verdict: LeaseAssessment.LeaseHealth? = view.list.lease(of: member.spec.workload, view.hosts)?
                 .verdict
             return if case .stale(let home)? = verdict { home } else { member.spec.placement.home }
         }
-        return Set(homes).count > 1 ? winner(of: whole) : nil
+        return Set(homes).count > 1 ? winningHomeHost(of: whole) : nil
     }
 
     /// Returns whether the group is about to be merged with groups on other hosts, so that every host still needs all its volumes.
     package func isAwaitingMerge(_ group: VolumeGroup) -> Bool {
-        divided[group.workloads].flatMap(winner) != nil
+        divided[group.workloads].flatMap(winningHomeHost) != nil
     }
 
-    static func areLeasesConsistent(of groups: [VolumeGroup], _ view: VolumeView) -> Bool {
+    static func areLeasesConsistent(of groups: [VolumeGroup], _ view: DomainVolumeView) -> Bool {
         groups.flatMap(\.members).allSatisfy {
             view.list.lease(of: $0.spec.workload, view.hosts)?.verdict ?? .sound == .sound
         }
     }
 
     /// Returns the statuses of the live hosts that were invited to run the group.
-    private func hosts(for group: VolumeGroup) -> [HostStatus] {
+    private func eligibleLiveHosts(for group: VolumeGroup) -> [HostStatus] {
         view.hosts.filter { $0.isAlive && group.members.map(\.spec.workload).allSatisfy($0.mayRun) }
             .map(\.hostStatus).sorted { $0.host < $1.host }
     }
@@ -82,20 +83,22 @@ package struct HomeConflictResolver {
     // MARK: Orders that name a single home host
 
     /// Returns whether both the home host and another host have used one of the group's volumes in the orders' epoch.
-    private func hasRival(_ group: VolumeGroup) -> Bool {
+    private func hasCompetingHomeHost(_ group: VolumeGroup) -> Bool {
         // Skip epoch 0. Every volume starts in that epoch, so no restore or move has chosen its home host.
         guard group.epoch > 0 else { return false }
-        let (hosts, volumes): ([HostStatus], [String]) = (hosts(for: group), group.dataVolumes)
+        let (hosts, volumes): ([HostStatus], [String]) = (eligibleLiveHosts(for: group), group.dataVolumes)
         let contested: [String] = volumes.filter { volume in
             hosts.contains { other in
-                guard other.host != group.home, let epoch = other.usedEpoch(of: volume) else { return false }
+                guard other.host != group.home, let epoch = other.lastUsedEpoch(of: volume) else {
+                    return false
+                }
                 return epoch == group.epoch || epoch > group.epoch && isLeaseHeld(of: group)
             }
         }
         guard !contested.isEmpty, let home = hosts.first(where: { $0.host == group.home }) else {
             return false
         }
-        return contested.allSatisfy { home.usedEpoch(of: $0) == group.epoch }
+        return contested.allSatisfy { home.lastUsedEpoch(of: $0) == group.epoch }
             && !home.hasBlockedVolume(for: volumes)
     }
 
@@ -105,14 +108,14 @@ package struct HomeConflictResolver {
 
     /// Chooses among several hosts that have used the volumes in a later epoch than the order's, because a stale order may have
     /// replaced the orders of both.
-    private func firstOfLaterHomes(of group: VolumeGroup) -> String? {
+    private func chooseAmongLaterHomeHosts(of group: VolumeGroup) -> String? {
         let volumes: [String] = group.dataVolumes
         guard !group.takesOver, let first = volumes.first,
-            let latest = view.hosts.compactMap({ $0.hostStatus.usedEpoch(of: first) }).max(),
+            let latest = view.hosts.compactMap({ $0.hostStatus.lastUsedEpoch(of: first) }).max(),
             latest > group.epoch
         else { return nil }
-        let rivals: [HostStatus] = hosts(for: group).filter { host in
-            volumes.allSatisfy { host.usedEpoch(of: $0) == latest }
+        let rivals: [HostStatus] = eligibleLiveHosts(for: group).filter { host in
+            volumes.allSatisfy { host.lastUsedEpoch(of: $0) == latest }
         }
         guard rivals.count > 1 else { return nil }
         let able: [String] = rivals.filter { !$0.hasBlockedVolume(for: volumes) && group.meetsConditions($0) }
@@ -122,7 +125,7 @@ package struct HomeConflictResolver {
 
     // MARK: Orders that name several home hosts
 
-    private func winner(of groups: [VolumeGroup]) -> String? {
+    private func winningHomeHost(of groups: [VolumeGroup]) -> String? {
         let whole = VolumeGroup(members: groups.flatMap(\.members))
         guard whole.epoch > 0, whole.fixedMount == nil, groups.allSatisfy({ view.isAlive($0.home) }) else {
             return nil
@@ -145,12 +148,13 @@ package struct HomeConflictResolver {
         }
         func isComplete(_ host: HostStatus) -> Bool {
             !host.hasBlockedVolume(for: volumes)
-                && volumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 >= whole.epoch }
+                && volumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 >= whole.epoch }
         }
-        let able: [HostStatus] = hosts(for: whole).filter { host in
+        let able: [HostStatus] = eligibleLiveHosts(for: whole).filter { host in
             latest.contains { $0.host == host.host } && whole.meetsConditions(host) && isComplete(host)
         }
-        if let used = able.first(where: { host in volumes.allSatisfy { host.usedEpoch(of: $0) != nil } }) {
+        if let used = able.first(where: { host in volumes.allSatisfy { host.lastUsedEpoch(of: $0) != nil } })
+        {
             return used.host
         }
         // Groups that left a lost home host separately don't compete, although one may have adopted an older copy of the other's
@@ -165,7 +169,7 @@ extension HostStatus {
     }
 
     /// Returns the epoch in which this host was last the volume's home, or nil if its directory hasn't been used.
-    fileprivate func usedEpoch(of volume: String) -> UInt64? {
+    fileprivate func lastUsedEpoch(of volume: String) -> UInt64? {
         guard let record = lineageRecord(of: volume), record.chosenOver == nil,
             let point = record.lineage?.point
         else {
@@ -175,7 +179,7 @@ extension HostStatus {
     }
 
     /// Returns the lowest epoch in which a program would write to this host's directory of the volume.
-    func nextEpoch(of volume: String) -> UInt64? {
+    func nextWriteEpoch(of volume: String) -> UInt64? {
         lineageRecord(of: volume).flatMap { record in
             record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch
         }

@@ -31,7 +31,7 @@ package struct HomeGroup {
     package func meetsConditions(_ host: HostStatus) -> Bool { conditions.allSatisfy(host.meets) }
 
     /// Returns whether the host could become the group's first home host.
-    func mayStart(on host: ViewedHost) -> Bool {
+    func mayBecomeFirstHome(_ host: HostStatusAndLiveness) -> Bool {
         host.isAlive && host.hostStatus.duty == .open && meetsConditions(host.hostStatus)
             && members.allSatisfy(host.mayRun)
             && (host.hostStatus.details.lineages != nil || !hasRedirectedMounts)

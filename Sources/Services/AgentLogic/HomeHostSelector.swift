@@ -25,16 +25,18 @@ package struct HomeHostSelector {
         case noHost
         /// No host suits all services that share the volumes. `host` is the one that the volumes are tied to, if any.
         case noCommonHost([WorkloadName], volumes: [String], host: String?)
-        case split(VolumeSplit)
+        case split(VolumeHomeConflict)
     }
 
-    private let view: VolumeView
+    private let view: DomainVolumeView
 
-    package init(_ view: VolumeView) { self.view = view }
+    package init(_ view: DomainVolumeView) { self.view = view }
 
     /// Assigns the home host of a spec and its group: the host with their data, else the previous home, else the host with the
     /// fewest workloads.
-    package func assignHome(_ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes)
+    package func assignHome(
+        _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomeAssignments
+    )
         throws(Refusal)
     {
         if former == nil { try requireNoOtherInstance(of: spec) }
@@ -42,8 +44,8 @@ package struct HomeHostSelector {
             // Record the previous home host. In a dry run, the domain's current orders don't yet include a local order that is
             // about to be shared.
             if let former { homes.recordHome(former.volumes, on: former.placement.home) }
-            let group: HomeGroup = homes.group(of: spec)
-            let home: String = try home(of: group, former: former, homes)
+            let group: HomeGroup = homes.homeGroup(of: spec)
+            let home: String = try chooseCommonHome(of: group, former: former, homes)
             for name in group.members { homes.decided[name] = home }
         }
         let home: String = homes.decided[spec.workload] ?? ""
@@ -56,13 +58,13 @@ package struct HomeHostSelector {
         spec.placement.data.group = former?.placement.data.group ?? ""
         spec.placement.home = home
         spec.placement.data.homeMachine = former?.placement.data.homeMachine ?? 0
-        if former?.placement.home != home { spec.setHome(to: home, among: view.hosts) }
+        if former?.placement.home != home { spec.setHome(to: home, knownHosts: view.hosts) }
         homes.recordHome(spec.volumes, on: home)
         if former == nil { homes.chosen[home, default: 0] += 1 }
     }
 
     /// Assigns home hosts for a rollback: each earlier version gets the host that has its data.
-    package func assignHome(returning versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
+    package func assignHomesForRollback(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
         throws(Refusal)
         -> [WorkloadSpec]
     {
@@ -74,7 +76,7 @@ package struct HomeHostSelector {
             (work.placement, work.volumes) = (later.placement, later.volumes)
             works = works.filter { $0.workload != later.workload } + [work]
         }
-        var homes = VolumeHomes(standing: works, applied: specs)
+        var homes = VolumeHomeAssignments(standing: works, applied: specs)
         for index in specs.indices where specs[index].needsHome {
             try assignHome(&specs[index], former: versions[index].later, &homes)
         }
@@ -84,11 +86,11 @@ package struct HomeHostSelector {
     /// Throws if a new workload might already run elsewhere. After `mesh rm`, no order shows whether a partitioned host has
     /// started the workload from a copy.
     private func requireNoOtherInstance(of spec: WorkloadSpec) throws(Refusal) {
-        let all: [ViewedHost] = view.hosts
+        let all: [HostStatusAndLiveness] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
             throw .runsAlone(on: other.hostStatus.host)
         }
-        guard case let voters = all.quorumHosts(on: [spec.workload]), !voters.isMajorityAlive,
+        guard case let voters = all.quorumHosts(for: [spec.workload]), !voters.isMajorityAlive,
             let holder = all.first(where: {
                 !$0.isAlive && !$0.hostStatus.details.volumeCopies(containing: spec.volumes).isEmpty
             })
@@ -97,50 +99,53 @@ package struct HomeHostSelector {
             living: voters.count(where: \.isAlive), of: voters.count, holder: holder.hostStatus.host)
     }
 
-    private func firstFit(_ names: [String], for group: HomeGroup) -> String? {
+    private func firstSuitableHost(in names: [String], for group: HomeGroup) -> String? {
         names.first { view.status(of: $0).map(group.meetsConditions) == true }
     }
 
-    private func home(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes) throws(Refusal)
+    private func chooseCommonHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomeAssignments)
+        throws(Refusal)
         -> String
     {
         let all: [WorkloadName] = (group.members + group.others.keys).sorted()
-        func conflict(at host: String?) -> Refusal { .noCommonHost(all, volumes: group.volumes, host: host) }
+        func noCommonHostRefusal(at host: String?) -> Refusal {
+            .noCommonHost(all, volumes: group.volumes, host: host)
+        }
         let home: String
         do throws(Refusal) { home = try preferredHome(of: group, former: former, homes) } catch {
-            if all.count > 1, case .barredData(let host) = error { throw conflict(at: host) }
-            if all.count > 1, case .noHost = error { throw conflict(at: nil) }
+            if all.count > 1, case .barredData(let host) = error { throw noCommonHostRefusal(at: host) }
+            if all.count > 1, case .noHost = error { throw noCommonHostRefusal(at: nil) }
             throw error
         }
         if let fixed = group.fixedHosts.subtracting([home]).min() {
-            throw all.count > 1 ? conflict(at: fixed) : .fixedMount(on: fixed)
+            throw all.count > 1 ? noCommonHostRefusal(at: fixed) : .fixedMount(on: fixed)
         }
         // Other services that use the volumes aren't part of this command, so they can't move to another home host.
         if !group.others.isEmpty, !group.others.values.contains(home) {
-            throw conflict(at: group.others.values.min())
+            throw noCommonHostRefusal(at: group.others.values.min())
         }
         return home
     }
 
-    private func preferredHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes)
+    private func preferredHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomeAssignments)
         throws(Refusal) -> String
     {
         let fixed: String? = group.fixedHosts.min()
-        if let common = homes.hosts(of: group.volumes) {
+        if let common = homes.commonHomeHosts(of: group.volumes) {
             let tied: Set<String> =
                 group.currentHomes.isEmpty ? common : common.intersection(group.currentHomes)
-            let split: VolumeSplit? = homes.split(in: group)
+            let split: VolumeHomeConflict? = homes.homeConflict(in: group)
             guard tied.count == 1, let host = tied.first else {
                 throw split.map(Refusal.split) ?? .severalHomes(homes.homeHosts(of: group.volumes))
             }
-            if host == fixed || firstFit([host], for: group) != nil { return host }
+            if host == fixed || firstSuitableHost(in: [host], for: group) != nil { return host }
             if let split { throw .split(split) }
             // Don't choose another host. The directory of a new bind mount ties the volume to `host`, even before that host
             // reports any data.
             if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
-            return try chooseHost(for: group, after: host)
+            return try chooseHost(for: group, previousHome: host)
         }
-        if let there = try dataHome(of: group, after: "") ?? fixed { return there }
+        if let there = try hostWithNewestData(of: group, previousHome: "") ?? fixed { return there }
         let running: [String] = view.hosts.filter { host in
             host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
         }.map(\.hostStatus.host)
@@ -153,19 +158,19 @@ package struct HomeHostSelector {
                     group.members.map { Slot($0) }.contains($0.slot)
                 } == true
         }.map(\.hostStatus.host)
-        if let known = firstFit([before] + first + running, for: group) { return known }
+        if let known = firstSuitableHost(in: [before] + first + running, for: group) { return known }
         if let shared = projectHome(of: group, homes) { return shared }
-        return try chooseHost(for: group, after: before, chosen: homes.chosen)
+        return try chooseHost(for: group, previousHome: before, pendingCounts: homes.chosen)
     }
 
     /// Returns a home host for new volumes: the host that has the rest of their project's data, or else the least loaded host
     /// that suits the whole project.
-    private func projectHome(of group: HomeGroup, _ homes: VolumeHomes) -> String? {
-        guard let project = homes.project(of: group.members[0]),
-            view.hosts.quorumHosts(on: group.members).isMajorityAlive
+    private func projectHome(of group: HomeGroup, _ homes: VolumeHomeAssignments) -> String? {
+        guard let project = homes.projectGroup(of: group.members[0]),
+            view.hosts.quorumHosts(for: group.members).isMajorityAlive
         else { return nil }
         return homes.projectHome(of: group.members[0], view)
-            ?? (try? HomeHostSelector.leastLoadedHost(for: project, view.hosts, chosen: homes.chosen))
+            ?? (try? HomeHostSelector.leastLoadedHost(for: project, view.hosts, pendingCounts: homes.chosen))
     }
 
     /// Returns the host that has the group's newest data, or else the least loaded eligible host.
@@ -175,17 +180,20 @@ package struct HomeHostSelector {
     ///   - refused: hosts that can't run the group.
     ///   - chosen: how many workloads each host is about to get.
     package func chooseHost(
-        for group: HomeGroup, after former: String = "", but refused: Set<String> = [],
-        chosen: [String: Int] = [:]
+        for group: HomeGroup, previousHome former: String = "", excluding refused: Set<String> = [],
+        pendingCounts chosen: [String: Int] = [:]
     ) throws(Refusal) -> String {
-        if let there = try dataHome(of: group, after: former) { return there }
-        return try HomeHostSelector.leastLoadedHost(for: group, view.hosts, but: refused, chosen: chosen)
+        if let there = try hostWithNewestData(of: group, previousHome: former) { return there }
+        return try HomeHostSelector.leastLoadedHost(
+            for: group, view.hosts, excluding: refused, pendingCounts: chosen)
     }
 
     /// Returns the host with the newest data of the group's volumes, or nil if there is no data yet.
-    private func dataHome(of group: HomeGroup, after former: String) throws(Refusal) -> String? {
+    private func hostWithNewestData(of group: HomeGroup, previousHome former: String) throws(Refusal)
+        -> String?
+    {
         guard !group.volumes.isEmpty else { return nil }
-        let copies: [VolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
+        let copies: [RankedVolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
         // Assume that a previous home host that is no longer known still has the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
@@ -194,7 +202,9 @@ package struct HomeHostSelector {
         if let held = newest.held { throw .newestIsCopy(held, on: newest.host) }
         let equal: [String] = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }.map(\.host)
         guard
-            let home = equal.first(where: { view.status(of: $0) == nil || firstFit([$0], for: group) != nil })
+            let home = equal.first(where: {
+                view.status(of: $0) == nil || firstSuitableHost(in: [$0], for: group) != nil
+            })
         else {
             throw .barredData(on: newest.host)
         }
@@ -203,20 +213,20 @@ package struct HomeHostSelector {
 
     /// Returns the eligible host with the fewest workloads.
     static func leastLoadedHost(
-        for group: HomeGroup, _ hosts: [ViewedHost], but refused: Set<String> = [],
-        chosen: [String: Int] = [:]
+        for group: HomeGroup, _ hosts: [HostStatusAndLiveness], excluding refused: Set<String> = [],
+        pendingCounts chosen: [String: Int] = [:]
     ) throws(Refusal) -> String {
-        let voters: [ViewedHost] = hosts.quorumHosts(on: group.members)
+        let voters: [HostStatusAndLiveness] = hosts.quorumHosts(for: group.members)
         guard voters.isMajorityAlive else {
             throw .minority(living: voters.count(where: \.isAlive), of: voters.count, holder: nil)
         }
-        let free: [HostStatus] = hosts.filter(group.mayStart).map(\.hostStatus).filter {
+        let free: [HostStatus] = hosts.filter(group.mayBecomeFirstHome).map(\.hostStatus).filter {
             !refused.contains($0.host)
         }
-        func load(_ host: HostStatus) -> (Int, String) {
+        func loadSortKey(_ host: HostStatus) -> (Int, String) {
             (host.assignments.count + chosen[host.host, default: 0], host.host)
         }
-        guard let best = free.min(by: { load($0) < load($1) }) else { throw .noHost }
+        guard let best = free.min(by: { loadSortKey($0) < loadSortKey($1) }) else { throw .noHost }
         return best.host
     }
 }
@@ -228,7 +238,7 @@ extension WorkloadSpec {
     }
 
     /// Sets the home host and, if the workload has volumes, the ID of the machine that currently has that name.
-    package mutating func setHome(to home: String, among hosts: [ViewedHost]) {
+    package mutating func setHome(to home: String, knownHosts hosts: [HostStatusAndLiveness]) {
         placement.home = home
         guard !volumes.isEmpty else { return }
         placement.data.homeMachine =

@@ -23,7 +23,7 @@ package struct JobSchedule<Key: Hashable> {
     ///   - interval: the shortest time between two starts, after a success.
     ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed.
     /// - Returns: whether the job should be started now.
-    package mutating func begin(
+    package mutating func beginIfDue(
         _ key: Key, retry: MonotonicTime.Duration,
         interval: MonotonicTime.Duration = VolumeController.renewalInterval,
         pause: MonotonicTime.Duration = .seconds(0),
@@ -42,7 +42,7 @@ package struct JobSchedule<Key: Hashable> {
         entries.values.filter { !$0.isRunning && $0.due > now }.map(\.due).min()
     }
 
-    package mutating func end(_ key: Key, hasSucceeded: Bool, at now: MonotonicTime) {
+    package mutating func recordCompletion(_ key: Key, hasSucceeded: Bool, at now: MonotonicTime) {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
         let duration: MonotonicTime.Duration = now - entry.startedAt

@@ -48,7 +48,7 @@ package struct LossForecast {
     /// A protection against a host's loss that a workload's config requests.
     package enum Protection: Sendable { case takeover, copies }
 
-    package struct Line: Sendable {
+    package struct ServiceImpact: Sendable {
         package let workload: WorkloadName
         package let outcome: Outcome
         /// The configured protection that this outcome fails to provide, if any.
@@ -63,19 +63,19 @@ package struct LossForecast {
 
     package let host: String
     /// A line for each service that the loss affects, sorted by name.
-    package private(set) var lines: [Line] = []
-    private let before: VolumeView
-    private let after: VolumeView
+    package private(set) var lines: [ServiceImpact] = []
+    private let before: DomainVolumeView
+    private let after: DomainVolumeView
     @Boxed private var placer: HostPlacer
 
     /// - Parameter groups: the groups of all workloads with a home host. On a standalone host, groups have no home and are all
     ///   lost with it.
-    package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: VolumeView) {
+    package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: DomainVolumeView) {
         host = lost.host
         before = view
         after = view.simulatingLoss(lost.host)
         placer = HostPlacer(viewing: after.list, after.hosts.map { ($0.hostStatus, $0.isAlive) })
-        if after.hosts.contains(where: \.isAlive) { lines = movedInstances(of: lost) }
+        if after.hosts.contains(where: \.isAlive) { lines = impactsOfRescheduling(from: lost) }
         let units: [VolumeGroup] = groups.flatMap {
             $0.home == lost.host ? after.failoverUnits(of: $0) : [$0]
         }
@@ -84,9 +84,9 @@ package struct LossForecast {
             guard let outcome = isHome ? outcomeOfLosingHome(group) : outcomeOfLosingVoter(group) else {
                 continue
             }
-            let apart: [String] = isHome ? group.servicesRestoredSeparately(among: units) : []
+            let apart: [String] = isHome ? group.servicesRestoredSeparately(in: units) : []
             lines += group.members.filter { isHome || !$0.isStopped }.map { member in
-                var line = Line(workload: member.spec.workload, outcome: outcome, group: group)
+                var line = ServiceImpact(workload: member.spec.workload, outcome: outcome, group: group)
                 line.apart = apart + servicesInOtherBackups(than: member, of: group, outcome)
                 line.unmet = LossForecast.unmetProtection(of: outcome, for: group)
                 return line
@@ -99,21 +99,21 @@ package struct LossForecast {
                 continue
             }
             lines.removeAll { $0.workload == slot.workload }
-            lines.append(Line(workload: slot.workload, outcome: .endsRun))
+            lines.append(ServiceImpact(workload: slot.workload, outcome: .endsRun))
         }
-        for index in lines.indices { lines[index].needsRegistry = needsRegistry(lines[index], lost) }
+        for index in lines.indices { lines[index].needsRegistry = dependsOnImageRegistry(lines[index], lost) }
         propagateToDependents()
         lines.sort { $0.workload < $1.workload }
     }
 
     // MARK: Instances without a home host
 
-    private func movedInstances(of lost: HostStatus) -> [Line] {
+    private func impactsOfRescheduling(from lost: HostStatus) -> [ServiceImpact] {
         let moves = Dictionary(grouping: placer.predictedReplacementHosts(of: lost), by: \.slot.workload)
         return moves.filter { !IdentityPattern.meshOwn.matches($0.key) }.map { name, slots in
             let hosts: [String] = slots.compactMap(\.host)
             guard hosts.count < slots.count else {
-                return Line(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
+                return ServiceImpact(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
             }
             let answers: [HostPlacementReport] = placer.placementReports(for: name).filter {
                 $0.verdict != .silent
@@ -121,7 +121,7 @@ package struct LossForecast {
             let staying: Int = after.hosts.filter(\.isAlive).reduce(0) { count, host in
                 count + host.hostStatus.assignments.keys.count { $0.workload == name }
             }
-            return Line(
+            return ServiceImpact(
                 workload: name,
                 outcome: .lacksHost(
                     left: staying + hosts.count, obstacle: answers.first { !$0.runsOrCouldRun }))
@@ -134,19 +134,22 @@ package struct LossForecast {
         // A stopped service without data loses nothing.
         guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
         if let mount = group.fixedMount { return .waitsForHost(mount) }
-        let copies: VolumeCopies = after.copies(of: group.volumes, home: host)
+        let copies: RankedVolumeCopies = after.copies(of: group.volumes, home: host)
         guard !group.home.isEmpty else { return outcomeWithoutCopy(group) }
         if let successor = takeoverHost(group) {
             return blockedOutcome(of: group, on: successor)
-                ?? .takesOver(by: successor, age: copies.newestOnLiveHost(but: host).flatMap(copies.age))
+                ?? .takesOver(
+                    by: successor, age: copies.newestOnLiveHost(excluding: host).flatMap(copies.ageInSeconds))
         }
         if let succession = try? ManualFailoverPlan(of: group, consent: nil, after) {
             return blockedOutcome(of: group, on: succession.home)
-                ?? .waitsForCommand(on: succession.home, age: succession.data.flatMap(copies.age))
+                ?? .waitsForCommand(on: succession.home, age: succession.data.flatMap(copies.ageInSeconds))
         }
         guard !group.volumes.isEmpty else { return .lacksHost(left: 0, obstacle: nil) }
-        guard let older = copies.bestAcceptableCopy(but: host) else { return outcomeWithoutCopy(group) }
-        return .waitsForConsent(on: older.host, age: copies.age(of: older), lacking: older.lacking)
+        guard let older = copies.bestAcceptableCopy(excludingHost: host) else {
+            return outcomeWithoutCopy(group)
+        }
+        return .waitsForConsent(on: older.host, age: copies.ageInSeconds(of: older), lacking: older.lacking)
     }
 
     /// Returns the host that would take over the group, as the `VolumeController` of an operator host would choose it after its delay.
@@ -159,7 +162,8 @@ package struct LossForecast {
         local.operated = Set(names)
         let start = MonotonicTime(nanoseconds: 0)
         for now in [start, start + .seconds(86_400)] {
-            for case .takeOver(let successor) in controller.decide([group], after, local, at: now).map(\.kind)
+            for case .takeOver(let successor) in controller.dueJobs([group], after, local, at: now).map(
+                \.kind)
             {
                 return successor
             }
@@ -182,7 +186,7 @@ package struct LossForecast {
         guard let settings = group.backups.first,
             settings.host != host, let details = before.status(of: host)?.details,
             let time = (group.volumes.prefix(1) + group.dataVolumes).map({
-                group.restorableTime(of: details.volumeRecord(of: $0))
+                group.lastRestorableBackupTime(of: details.volumeRecord(of: $0))
             }).min(),
             time > 0
         else { return .losesData }
@@ -200,7 +204,9 @@ package struct LossForecast {
             before.status(of: host)?.details.volumeRecord(of: group.dataVolumes[0])?.backups.jointKey.isEmpty
                 == true
         else { return [] }
-        return group.workloads.filter { !group.part(with: member.spec.volumes[0]).workloads.contains($0) }
+        return group.workloads.filter {
+            !group.subgroup(containingVolume: member.spec.volumes[0]).workloads.contains($0)
+        }
     }
 
     private func outcomeOfLosingVoter(_ group: VolumeGroup) -> Outcome? {
@@ -224,7 +230,7 @@ package struct LossForecast {
 
     // MARK: Images and dependencies
 
-    private func needsRegistry(_ line: Line, _ lost: HostStatus) -> Bool {
+    private func dependsOnImageRegistry(_ line: ServiceImpact, _ lost: HostStatus) -> Bool {
         let next: [String]
         switch line.outcome {
         case .restarts(let hosts): next = hosts
@@ -254,7 +260,7 @@ package struct LossForecast {
             let name: WorkloadName = rest.remove(at: index).workload
             guard down.insert(name).inserted else { continue }
             lines.removeAll { $0.workload == name }
-            lines.append(Line(workload: name, outcome: .needs(need.workload)))
+            lines.append(ServiceImpact(workload: name, outcome: .needs(need.workload)))
         }
     }
 }

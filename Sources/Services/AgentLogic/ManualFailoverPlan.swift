@@ -5,7 +5,7 @@ import Workloads
 
 package struct ManualFailoverPlan {
     /// The data loss that the user accepts.
-    package enum Consent: Hashable, Sendable {
+    package enum AcceptedDataLoss: Hashable, Sendable {
         case empty
         /// Data up to this age is accepted. Nil accepts data of unknown age.
         case older(seconds: Int?)
@@ -13,26 +13,27 @@ package struct ManualFailoverPlan {
 
     package enum Refusal: Error {
         /// Starting with an empty volume would supersede this existing data.
-        case hasData(VolumeCopies.Copy)
+        case hasData(RankedVolumeCopies.Copy)
         case noData
-        case tooOld(VolumeCopies.Copy)
+        case tooOld(RankedVolumeCopies.Copy)
         case noHome(HomeHostSelector.Refusal)
     }
 
     package let group: VolumeGroup
     package let home: String
     /// The data with which the group continues; nil if it starts without data.
-    package private(set) var data: VolumeCopies.Copy?
+    package private(set) var data: RankedVolumeCopies.Copy?
     /// The user's consent that was used; nil if none was needed.
-    package private(set) var consent: Consent?
+    package private(set) var consent: AcceptedDataLoss?
     /// Whether the new home host must be told to accept its directories as they are.
     package private(set) var needsAcceptance = false
 
     /// Chooses the new home host and the data. Returns nil if the group has to wait, and throws if `consent` can't be applied.
-    package init?(of group: VolumeGroup, consent: Consent?, _ view: VolumeView) throws(Refusal) {
+    package init?(of group: VolumeGroup, consent: AcceptedDataLoss?, _ view: DomainVolumeView) throws(Refusal)
+    {
         guard group.fixedMount == nil else { return nil }
         self.group = group
-        let others: [ViewedHost] = view.hosts.filter { $0.hostStatus.host != group.home }
+        let others: [HostStatusAndLiveness] = view.hosts.filter { $0.hostStatus.host != group.home }
         guard !group.volumes.isEmpty else {
             guard
                 let free = try? HomeHostSelector.leastLoadedHost(
@@ -43,8 +44,8 @@ package struct ManualFailoverPlan {
             home = free
             return
         }
-        let copies: VolumeCopies = view.copies(of: group.volumes, home: group.home)
-        if let copy = copies.successor(of: group.home, isCopied: group.copies > 1) {
+        let copies: RankedVolumeCopies = view.copies(of: group.volumes, home: group.home)
+        if let copy = copies.failoverData(lostHome: group.home, hasConfiguredCopies: group.copies > 1) {
             (home, data) = (copy.host, copy)
             return
         }
@@ -60,7 +61,7 @@ package struct ManualFailoverPlan {
                 throw .noHome(error)
             }
         case .older?:
-            guard let copy = copies.bestAcceptableCopy(but: group.home) else { throw .noData }
+            guard let copy = copies.bestAcceptableCopy(excludingHost: group.home) else { throw .noData }
             guard copies.isAccepted(copy, by: consent) else {
                 throw .tooOld(copy)
             }
@@ -74,7 +75,7 @@ package struct ManualFailoverPlan {
 
     /// Returns whether the user must confirm. A host that reaches only a minority is probably partitioned itself, while the
     /// service still runs on its home host.
-    package func needsConfirmation(among hosts: [ViewedHost]) -> Bool {
+    package func needsConfirmation(knownHosts hosts: [HostStatusAndLiveness]) -> Bool {
         hosts.isMinorityAlive && data?.held != nil
     }
 }

@@ -10,7 +10,7 @@ package struct OrderedHostSettings: Equatable {
 
     /// Reads the settings from the host's last order, or else from its status. The order takes precedence because the status of
     /// an absent host may not reflect that order.
-    package init(of name: String, after last: PlacementOrder?, _ view: VolumeView) {
+    package init(of name: String, after last: PlacementOrder?, _ view: DomainVolumeView) {
         let present: HostStatus? = view.status(of: name)
         // A host that rejoins after its removal may be a different machine, so its previous settings are ignored.
         if case .host(_, let duty, let labels)? = last?.subject,

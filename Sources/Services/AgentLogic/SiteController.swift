@@ -35,7 +35,7 @@ package struct SiteController {
         } else {
             accepted.formUnion(new.map(\.id))
         }
-        return plan.without(Set(refusals.keys))
+        return plan.removingRoutes(Set(refusals.keys))
     }
 
     private mutating func bisectRejectedRoutes(
@@ -60,8 +60,8 @@ package struct SiteController {
     ///   - held: the ports that the web server has open.
     ///   - gateway: the ports that the host's gateway publishes, except those that a site claimed earlier.
     ///   - obstacle: returns why the host refuses a port.
-    package static func ports(
-        of plan: SitePlan, held: [ServicePort], gateway: [PortPublication],
+    package static func partitionPorts(
+        of plan: SitePlan, alreadyOpen held: [ServicePort], gateway: [PortPublication],
         obstacle: (ServicePort) -> ConfigurationError?
     ) -> (open: [ServicePort], blocked: [ServicePort: ConfigurationError]) {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
@@ -69,7 +69,7 @@ package struct SiteController {
         for port in wanted {
             // Claims from an earlier release have no timestamp. The web server then keeps a port that it already has open.
             let isEarlier: Bool = plan.routes.contains {
-                $0.ports.contains(port) && $0.time(of: .sitePort(port)) == 0
+                $0.ports.contains(port) && $0.claimTime(of: .sitePort(port)) == 0
             }
             if let holder = gateway.first(where: { $0.port == port })?.callee,
                 !(isEarlier && held.contains(port))
@@ -87,7 +87,7 @@ package struct SiteController {
     /// Records that the server has loaded this plan. The server finishes open requests under the previous plan.
     ///
     /// - Returns: the backend ports whose connections must be cut, because some of their clients may no longer be allowed.
-    package mutating func noteLoaded(_ plan: SitePlan) -> [WorkloadConfiguration.CallRule] {
+    package mutating func recordLoadedPlan(_ plan: SitePlan) -> [WorkloadConfiguration.CallRule] {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
         let fresh: [SitePlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
@@ -97,7 +97,7 @@ package struct SiteController {
                     let stays: Bool = plan.byName[name, default: []].contains {
                         $0.call == former.call
                             && $0.site.addressClaim(forName: name) == former.site.addressClaim(forName: name)
-                            && $0.site.admitsAll(of: former.site)
+                            && $0.site.admitsAllClients(of: former.site)
                     }
                     // Consider only new routes of the same project, because another project's access restriction is no reason to
                     // terminate this one's requests.
@@ -105,7 +105,7 @@ package struct SiteController {
                         || fresh.contains {
                             $0.workload.namespace == former.workload.namespace && $0.site.names.contains(name)
                                 && $0.site.path.lowercased().hasPrefix(former.site.path.lowercased())
-                                && !$0.site.admitsAll(of: former.site) && !isGuardedAlready($0, as: name)
+                                && !$0.site.admitsAllClients(of: former.site) && !hadExactRoute($0, as: name)
                         }
                 }
         }
@@ -113,7 +113,7 @@ package struct SiteController {
     }
 
     /// Returns whether the previous plan already had a route for exactly this name and path, as opposed to only a wider one.
-    private func isGuardedAlready(_ route: SitePlan.Route, as name: String) -> Bool {
+    private func hadExactRoute(_ route: SitePlan.Route, as name: String) -> Bool {
         loaded.contains {
             $0.site.names.contains(name)
                 && $0.site.addressClaim(forName: name) == route.site.addressClaim(forName: name)
@@ -123,11 +123,11 @@ package struct SiteController {
 
 extension Site {
     /// Returns whether this site admits every client that `other` admits.
-    fileprivate func admitsAll(of other: Site) -> Bool {
-        func covers<Entry: Hashable>(_ own: [Entry], _ others: [Entry]) -> Bool {
+    fileprivate func admitsAllClients(of other: Site) -> Bool {
+        func allowListCovers<Entry: Hashable>(_ own: [Entry], _ others: [Entry]) -> Bool {
             own.isEmpty || !others.isEmpty && Set(own).isSuperset(of: others)
         }
-        return covers(from, other.from) && covers(passwords, other.passwords)
-            && (login.isEmpty || login == other.login && covers(allowed, other.allowed))
+        return allowListCovers(from, other.from) && allowListCovers(passwords, other.passwords)
+            && (login.isEmpty || login == other.login && allowListCovers(allowed, other.allowed))
     }
 }

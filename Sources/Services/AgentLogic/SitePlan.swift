@@ -22,7 +22,7 @@ package struct SitePlan {
             self.claims = claims
         }
 
-        package static func all(
+        package static func routes(
             of workload: WorkloadName, _ placement: PlacementSettings, in scope: OrderScope
         ) -> [Route] {
             placement.sites.map {
@@ -35,19 +35,21 @@ package struct SitePlan {
             String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
         }
 
-        func time(of claim: IngressClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
+        func claimTime(of claim: IngressClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
         /// The route split by the claim time of its names. A name's time is that of its newest claim, because a change of ports
         /// is a new claim.
         fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
-            let ports: UInt64 = site.ports.map { time(of: .sitePort($0)) }.max() ?? 0
-            return Dictionary(grouping: site.names) { max(ports, time(of: site.addressClaim(forName: $0))) }
-                .map {
-                    time, names in
-                    var part: Route = self
-                    part.site.names = names
-                    return (time, part)
-                }
+            let ports: UInt64 = site.ports.map { claimTime(of: .sitePort($0)) }.max() ?? 0
+            return Dictionary(grouping: site.names) {
+                max(ports, claimTime(of: site.addressClaim(forName: $0)))
+            }
+            .map {
+                time, names in
+                var part: Route = self
+                part.site.names = names
+                return (time, part)
+            }
         }
 
         package var call: WorkloadConfiguration.CallRule { .init(target: workload, port: site.port ?? 80) }
@@ -59,7 +61,7 @@ package struct SitePlan {
         /// The host ports at which the route is served.
         package var ports: [ServicePort] { site.ports }
 
-        package func address(of name: String) -> String {
+        package func url(forName name: String) -> String {
             let port = isPlainHTTP ? site.httpPort : site.httpsPort
             return (isPlainHTTP ? "http://" : "https://") + name
                 + (port == (isPlainHTTP ? 80 : 443) ? "" : ":\(port)") + site.path
@@ -119,16 +121,18 @@ package struct SitePlan {
             calls.formUnion(own)
             for (port, isSecure) in wanted where uses[port] == nil { uses[port] = (isSecure, route.workload) }
             var seen: Set<String> = []
-            route.site.names = route.site.names.filter { seen.insert($0).inserted && admits(route, as: $0) }
+            route.site.names = route.site.names.filter {
+                seen.insert($0).inserted && acceptOrRecordConflict(route, as: $0)
+            }
             for name in route.site.names { byName[name, default: []].append(route) }
             if !route.site.names.isEmpty { routes.append(route) }
         }
-        closures = all.filter(\.site.hasAccessControl).compactMap(forbiddenRoute)
+        closures = all.filter(\.site.hasAccessControl).compactMap(denyAllRoute)
     }
 
     /// Returns the plan without the routes that have these IDs. Their addresses stay reserved, and those with access restrictions
     /// respond with 403.
-    package func without(_ ids: Set<String>) -> SitePlan {
+    package func removingRoutes(_ ids: Set<String>) -> SitePlan {
         guard !ids.isEmpty else { return self }
         var plan: SitePlan = self
         plan.routes.removeAll { ids.contains($0.id) }
@@ -137,13 +141,13 @@ package struct SitePlan {
             for name in route.site.names { plan.byName[name, default: []].append(route) }
         }
         plan.closures += routes.filter { ids.contains($0.id) && $0.site.hasAccessControl }.compactMap(
-            plan.forbiddenRoute)
+            plan.denyAllRoute)
         return plan
     }
 
     /// Returns a route that responds with 403 for the names of `route`, or nil if no name needs one. A name is skipped if another
     /// workload, or a route with its own access restrictions, serves exactly that address.
-    private func forbiddenRoute(of route: Route) -> Route? {
+    private func denyAllRoute(for route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
@@ -155,7 +159,7 @@ package struct SitePlan {
         return closure.site.names.isEmpty ? nil : closure
     }
 
-    private mutating func admits(_ route: Route, as name: String) -> Bool {
+    private mutating func acceptOrRecordConflict(_ route: Route, as name: String) -> Bool {
         for other in byName[name] ?? [] {
             if other.site.addressClaim(forName: name) == route.site.addressClaim(forName: name) {
                 recordConflict(
@@ -184,20 +188,25 @@ package struct SitePlan {
             ))
     }
 
-    package func issuer(of name: String) -> Site.CertificateSource {
+    package func certificateSource(for name: String) -> Site.CertificateSource {
         byName[name]?.first?.site.certificateSource(forName: name) ?? .none
     }
 
     /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.
     package func certificateSubject(of name: String) -> String {
         let wildcard = "*" + name.drop { $0 != "." }
-        return byName[wildcard] != nil && issuer(of: wildcard) == issuer(of: name) ? wildcard : name
+        return byName[wildcard] != nil && certificateSource(for: wildcard) == certificateSource(for: name)
+            ? wildcard : name
     }
 
     /// The names that need a certificate from an ACME authority.
     package var acmeNames: [String] {
         byName.keys.filter { name in
-            if case .acme = issuer(of: name) { certificateSubject(of: name) == name } else { false }
+            if case .acme = certificateSource(for: name) {
+                certificateSubject(of: name) == name
+            } else {
+                false
+            }
         }.sorted()
     }
 
@@ -205,7 +214,9 @@ package struct SitePlan {
         Set(routes.filter { !$0.isPlainHTTP }.map(\.site.httpsPort)).sorted()
     }
 
-    package var ownAuthorityNames: [String] { byName.keys.filter { issuer(of: $0) == .own }.sorted() }
+    package var ownAuthorityNames: [String] {
+        byName.keys.filter { certificateSource(for: $0) == .own }.sorted()
+    }
 
     package func digest(_ scope: OrderScope) -> String { digests[scope].map { String($0, radix: 16) } ?? "" }
 }

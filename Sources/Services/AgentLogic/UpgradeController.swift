@@ -33,7 +33,7 @@ package struct UpgradeController<Failure: Error> {
         case restorePackage
     }
 
-    package struct Survey: Sendable {
+    package struct OutdatedProcessSurvey: Sendable {
         let outdated: Set<Daemon>
         let leads: [Bool]
 
@@ -47,7 +47,7 @@ package struct UpgradeController<Failure: Error> {
 
     package enum Outcome {
         case done
-        case surveyed(Survey)
+        case surveyed(OutdatedProcessSurvey)
         case failed(Failure)
     }
 
@@ -94,12 +94,12 @@ package struct UpgradeController<Failure: Error> {
         steps.removeFirst()
         switch outcome {
         case .done: if step == .tryFormer { steps = [] }
-        case .surveyed(let survey): steps = replacements(survey) + steps
-        case .failed(let failure): fail(step, failure)
+        case .surveyed(let survey): steps = planReplacements(survey) + steps
+        case .failed(let failure): handleFailure(step, failure)
         }
     }
 
-    private mutating func replacements(_ survey: Survey) -> [Step] {
+    private mutating func planReplacements(_ survey: OutdatedProcessSurvey) -> [Step] {
         let due: [Int] = survey.leads.indices.filter { takesLeaders || isRollingBack || !survey.leads[$0] }
         if !isRollingBack { end = .upgraded(leadersLeft: survey.leads.count - due.count) }
         let restarts = { (daemon: Daemon) -> [Step] in
@@ -108,7 +108,7 @@ package struct UpgradeController<Failure: Error> {
         return restarts(.node) + due.map(Step.replaceSidecar) + restarts(.runner)
     }
 
-    private mutating func fail(_ step: Step, _ failure: Failure) {
+    private mutating func handleFailure(_ step: Step, _ failure: Failure) {
         switch (end, step) {
         case (.stuck, _): break
         case (.wentBack(let first), _): end = .stuck(first, onTheWayBack: failure)

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   The agent calls `decide` after each change, and starts each job that its `JobSchedule` allows. A job that differs from all
-//   earlier ones runs immediately, so each job's value includes whatever makes it urgent. Jobs consult `VolumeGate` and `CopyRules`
+//   The agent calls `dueJobs` after each change, and starts each job that its `JobSchedule` allows. A job that differs from all
+//   earlier ones runs immediately, so each job's value includes whatever makes it urgent. Jobs consult `VolumeStartCheck` and `CopyRules`
 //   before they send, overwrite or delete data. Orders only propose a home host; the lease keeps a second writer out.
 
 import Identity
@@ -19,7 +19,7 @@ package struct VolumeJob: Hashable, Sendable {
         /// Rewrite the order to name `home`. This is needed if the order's epoch is older than that of the data on `home` or of
         /// the voters' promise, or if `HomeConflictResolver` has chosen `home`.
         case repair(home: String)
-        /// Give these members new group keys (`ProjectGroups`).
+        /// Give these members new group keys (`SnapshotGroupPlanner`).
         case regroup([WorkloadName: String])
         /// Examine the home host's volumes, which lack a lineage or the order's epoch.
         case examine
@@ -53,7 +53,7 @@ package struct VolumeJob: Hashable, Sendable {
     }
 
     /// Returns whether the job matches the group's current volumes, home host and epoch.
-    package func isFor(_ group: VolumeGroup) -> Bool {
+    package func matchesGroup(_ group: VolumeGroup) -> Bool {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
 
@@ -122,8 +122,8 @@ package struct VolumeController {
     /// Returns the jobs that should run now.
     ///
     /// - Parameter view: nil if this host isn't in a domain, or hasn't received its state yet.
-    package mutating func decide(
-        _ groups: [VolumeGroup], _ view: VolumeView?, _ local: LocalState, at now: MonotonicTime
+    package mutating func dueJobs(
+        _ groups: [VolumeGroup], _ view: DomainVolumeView?, _ local: LocalState, at now: MonotonicTime
     )
         -> [VolumeJob]
     {
@@ -133,7 +133,8 @@ package struct VolumeController {
         var jobs: [VolumeJob] = []
         let shared: [WorkloadSpec] = groups.filter { !$0.home.isEmpty }.flatMap(\.members).map(\.spec)
         let keys: [WorkloadName: String] =
-            local.operated.isEmpty ? [:] : ProjectGroups(among: view?.hosts ?? []).keys(of: shared)
+            local.operated.isEmpty
+            ? [:] : SnapshotGroupPlanner(among: view?.hosts ?? []).groupKeys(for: shared)
         let rivals: HomeConflictResolver? = view.map { HomeConflictResolver(among: groups, $0) }
         for group in groups {
             let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
@@ -146,9 +147,9 @@ package struct VolumeController {
                 isTakeoverPending = true
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
-                let kind = VolumeController.homeChange(of: group, among: groups, rivals, view)
-                    ?? rivals.nextHome(of: group).map({ .repair(home: $0) })
-                    ?? VolumeController.regrouping(of: group, by: keys, view)
+                let kind = VolumeController.homeChangeJob(for: group, allGroups: groups, rivals, view)
+                    ?? rivals.correctedHomeHost(of: group).map({ .repair(home: $0) })
+                    ?? VolumeController.regroupJob(for: group, by: keys, view)
             {
                 let job = VolumeJob(kind, group)
                 let since: MonotonicTime = before[job] ?? now
@@ -174,8 +175,9 @@ package struct VolumeController {
 
     // MARK: Changing the home host
 
-    private static func homeChange(
-        of group: VolumeGroup, among groups: [VolumeGroup], _ rivals: HomeConflictResolver, _ view: VolumeView
+    private static func homeChangeJob(
+        for group: VolumeGroup, allGroups groups: [VolumeGroup], _ rivals: HomeConflictResolver,
+        _ view: DomainVolumeView
     )
         -> VolumeJob.Kind?
     {
@@ -183,15 +185,19 @@ package struct VolumeController {
             return .repair(home: rest.home)
         }
         guard group.takesOver else {
-            return group.hostWithLaterData(among: view.hosts).map { .repair(home: $0) }
+            return group.hostWithLaterData(in: view.hosts).map { .repair(home: $0) }
         }
         let verdicts = group.members.compactMap { view.list.lease(of: $0.spec.workload, view.hosts)?.verdict }
-        for case .stale(let home) in verdicts { return .repair(home: rivals.commonHome(of: group) ?? home) }
+        for case .stale(let home) in verdicts {
+            return .repair(home: rivals.commonHomeHost(of: group) ?? home)
+        }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
         return view.failoverCopy(of: group).map { .takeOver(by: $0.host) }
     }
 
-    private static func regrouping(of group: VolumeGroup, by keys: [WorkloadName: String], _ view: VolumeView)
+    private static func regroupJob(
+        for group: VolumeGroup, by keys: [WorkloadName: String], _ view: DomainVolumeView
+    )
         -> VolumeJob.Kind?
     {
         var changes: [WorkloadName: String] = [:]
@@ -204,12 +210,14 @@ package struct VolumeController {
 
     /// Returns whether the services of `rest` have moved to another host with the group's volumes. Each service has its own
     /// order, so a change of the home host may be interrupted between two of them, or be partly undone by a stale order.
-    private static func hasMovedAway(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
+    private static func hasMovedAway(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: DomainVolumeView)
+        -> Bool
+    {
         guard rest.home != group.home, rest.epoch > group.epoch, view.isAlive(rest.home),
             let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
             let here = view.status(of: group.home), let lineages = here.details.lineages
         else { return false }
-        func isTakenAlong(_ volume: String) -> Bool {
+        func wasVolumeMovedAlong(_ volume: String) -> Bool {
             guard group.key != nil, rest.key == group.key, let record = there.details.lineages?[volume] else {
                 return false
             }
@@ -219,7 +227,7 @@ package struct VolumeController {
         // Compare lineage IDs, because earlier releases created unrelated volumes of the same name, which stay separate until a
         // user decides.
         return group.volumes.contains { volume in
-            guard rest.volumes.contains(volume) || isTakenAlong(volume),
+            guard rest.volumes.contains(volume) || wasVolumeMovedAlong(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
             else { return false }
             guard let own = lineages[volume]?.lineage else {
@@ -230,7 +238,9 @@ package struct VolumeController {
     }
 
     /// Returns how long a change must be due before this host makes it. Operator hosts act one after another.
-    private static func staggerDelay(for kind: VolumeJob.Kind, _ view: VolumeView) -> MonotonicTime.Duration {
+    private static func staggerDelay(for kind: VolumeJob.Kind, _ view: DomainVolumeView)
+        -> MonotonicTime.Duration
+    {
         var operators: [String] = view.hosts.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }
             .map(\.hostStatus.host)
         if case .takeOver(let successor) = kind {
@@ -254,7 +264,7 @@ package struct VolumeController {
     }
 
     private static func jobs(
-        atHomeOf group: VolumeGroup, _ view: VolumeView, _ local: LocalState, isHeld: Bool
+        atHomeOf group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState, isHeld: Bool
     )
         -> [VolumeJob.Kind]
     {
@@ -270,11 +280,11 @@ package struct VolumeController {
         guard group.copies > 1 else {
             let isLeft: Bool =
                 local.staleSnapshots.contains(group.volumes)
-                || !view.hostsWithStaleCopies(of: group, besides: []).isEmpty
+                || !view.hostsWithStaleCopies(of: group, excluding: []).isEmpty
             return jobs + (isLeft ? [.dropCopies] : [])
         }
         if let server = local.servers[group.volumes] {
-            jobs += group.logHolders(among: view.hosts).map { .sendLog(to: $0, server: server) }
+            jobs += group.logShippingTargets(in: view.hosts).map { .sendLog(to: $0, server: server) }
         }
         // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
         let isCopied: Bool = view.hosts.contains {
@@ -284,16 +294,16 @@ package struct VolumeController {
             return jobs
         }
         return jobs + [
-            .renewCopies(count: group.copies, among: group.copyCandidates(among: view.hosts).sorted())
+            .renewCopies(count: group.copies, among: group.copyCandidateHosts(in: view.hosts).sorted())
         ]
     }
 
     // MARK: Jobs on a previous home host
 
-    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: VolumeView, _ local: LocalState)
+    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState)
         -> [VolumeJob.Kind]
     {
-        let volumes: [String] = formerVolumes(of: group, local)
+        let volumes: [String] = volumesFromEarlierEpoch(of: group, local)
         guard !volumes.isEmpty, local.written.isDisjoint(with: volumes), view.isAlive(group.home),
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.volumeRecord(of: $0)?.epoch ?? 0) >= group.epoch })
@@ -310,7 +320,9 @@ package struct VolumeController {
 
     /// Returns a job that sets aside data from a restore that was interrupted before its order was sent. That data would
     /// otherwise outrank the copies at the next failover.
-    private static func abandonedRestoreJobs(in group: VolumeGroup, _ view: VolumeView, _ local: LocalState)
+    private static func abandonedRestoreJobs(
+        in group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState
+    )
         -> [VolumeJob
         .Kind]
     {
@@ -320,7 +332,8 @@ package struct VolumeController {
             guard let own = local.lineages[volume], own.chosenOver != nil, let id = own.lineage?.id,
                 let used = home.details.lineages?[volume], used.hold == nil,
                 used.lineage.map({ $0.id != id }) == true,
-                case let part = group.part(with: volume), !part.members.contains(where: \.isStopped),
+                case let part = group.subgroup(containingVolume: volume),
+                !part.members.contains(where: \.isStopped),
                 part.assignments(on: home).contains(where: { $0.standing == .ready })
             else { continue }
             restored[volume] = id
@@ -329,7 +342,7 @@ package struct VolumeController {
     }
 
     /// Returns this host's volumes from an earlier epoch than the group's, including those whose volume record was lost with its disk.
-    package static func formerVolumes(of group: VolumeGroup, _ local: LocalState) -> [String] {
+    package static func volumesFromEarlierEpoch(of group: VolumeGroup, _ local: LocalState) -> [String] {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {
                 return max(epoch, local.lineages[volume]?.epochSupersededByRestore ?? 0) < group.epoch

@@ -42,24 +42,30 @@ package struct VolumeGroup {
     package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
     /// The group divided into the sets of members that share volumes.
-    package var parts: [VolumeGroup] { VolumeGroup.parts(of: members) }
+    package var parts: [VolumeGroup] { VolumeGroup.volumeSharingSubgroups(of: members) }
     package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
-    /// The group key that joins several parts of a project, if any. See `ProjectGroups`.
+    /// The group key that joins several parts of a project, if any. See `SnapshotGroupPlanner`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
     /// The volume names and group keys that connect the members.
-    var ties: Set<String> { Set(members.flatMap { VolumeGroup.ties(of: $0.spec) }) }
+    var ties: Set<String> { Set(members.flatMap { VolumeGroup.groupingKeys(of: $0.spec) }) }
 
-    package static func all(of members: [Member]) -> [VolumeGroup] { joining(members, by: ties(of:)) }
+    package static func groups(of members: [Member]) -> [VolumeGroup] {
+        connectedGroups(members, by: groupingKeys(of:))
+    }
 
-    private static func ties(of spec: WorkloadSpec) -> [String] {
+    private static func groupingKeys(of spec: WorkloadSpec) -> [String] {
         let key: String = spec.placement.data.group
         return spec.volumes + (key.isEmpty ? [] : ["\(spec.workload.namespace) \(key)"])
     }
 
-    package static func parts(of members: [Member]) -> [VolumeGroup] { joining(members, by: \.volumes) }
+    package static func volumeSharingSubgroups(of members: [Member]) -> [VolumeGroup] {
+        connectedGroups(members, by: \.volumes)
+    }
 
-    private static func joining(_ members: [Member], by ties: (WorkloadSpec) -> [String]) -> [VolumeGroup] {
+    private static func connectedGroups(_ members: [Member], by ties: (WorkloadSpec) -> [String])
+        -> [VolumeGroup]
+    {
         var groups: [(home: String, ties: Set<String>, members: [Member])] = []
         for member in members {
             let home: String = member.spec.placement.home
@@ -75,7 +81,7 @@ package struct VolumeGroup {
         return groups.map { VolumeGroup(members: $0.members) }
     }
 
-    package func part(with volume: String) -> VolumeGroup {
+    package func subgroup(containingVolume volume: String) -> VolumeGroup {
         parts.first { $0.volumes.contains(volume) } ?? self
     }
 
@@ -104,12 +110,12 @@ package struct VolumeGroup {
 
     /// Returns the hosts that could store a copy, best first: those that have one, then those with the fewest instances. With
     /// takeover, hosts that can start the group come before those that can't.
-    package func copyCandidates(among hosts: [ViewedHost]) -> [String] {
+    package func copyCandidateHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let volumes = volumes
         func hasCopy(_ hostStatus: HostStatus) -> Bool {
             !hostStatus.details.volumeCopies(containing: volumes).isEmpty
         }
-        func rank(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
+        func candidateSortKey(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
             let isBarred: Bool =
                 startFailureReason(on: hostStatus) != nil && (takesOver || !hasCopy(hostStatus))
             return hasCopy(hostStatus)
@@ -121,11 +127,11 @@ package struct VolumeGroup {
         ).filter { hostStatus in
             hostStatus.host != home && isSupported(by: hostStatus) && meetsConditions(hostStatus)
                 && (hostStatus.duty == .open || hostStatus.duty == .cordoned && hasCopy(hostStatus))
-        }.sorted { rank($0) < rank($1) }.map(\.host)
+        }.sorted { candidateSortKey($0) < candidateSortKey($1) }.map(\.host)
     }
 
     /// Returns the hosts with the newest copies, which receive PostgreSQL's log.
-    package func logHolders(among hosts: [ViewedHost]) -> [String] {
+    package func logShippingTargets(in hosts: [HostStatusAndLiveness]) -> [String] {
         let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != home }.compactMap { host in
             host.hostStatus.details.volumeCopies(containing: volumes).first {
                 $0.source == home && $0.epoch >= epoch
@@ -138,7 +144,7 @@ package struct VolumeGroup {
     /// Returns the live host that alone has used all the volumes in a later epoch than the order's. Such a host exists if a
     /// partitioned previous home host changed the order before learning of its successor. If a restore on the home host has since
     /// superseded that data, returns the home host instead.
-    package func hostWithLaterData(among hosts: [ViewedHost]) -> String? {
+    package func hostWithLaterData(in hosts: [HostStatusAndLiveness]) -> String? {
         let epochs = hosts.map { host in
             (
                 host: host,
@@ -149,16 +155,16 @@ package struct VolumeGroup {
             epochs.count(where: { $0.epoch == latest.epoch }) == 1
         else { return nil }
         guard let own = hosts.first(where: { $0.hostStatus.host == home }),
-            hasReplaced(epoch: latest.epoch, on: own.hostStatus)
+            hasSuperseded(epoch: latest.epoch, on: own.hostStatus)
         else { return latest.host.hostStatus.host }
         return own.isAlive ? home : nil
     }
 
     /// Returns whether the host's data has superseded `epoch`. Lineages are checked, because a restore on the home host doesn't
     /// change the order's epoch.
-    private func hasReplaced(epoch: UInt64, on host: HostStatus) -> Bool {
+    private func hasSuperseded(epoch: UInt64, on host: HostStatus) -> Bool {
         !dataVolumes.isEmpty && !host.hasBlockedVolume(for: dataVolumes)
-            && dataVolumes.allSatisfy { host.nextEpoch(of: $0) ?? 0 > epoch }
+            && dataVolumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 > epoch }
     }
 
     package static func highestEpoch(of volumes: [String], _ hosts: [HostStatus]) -> UInt64 {

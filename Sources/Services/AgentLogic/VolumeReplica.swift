@@ -22,7 +22,7 @@ package struct VolumeReplica: Hashable, Sendable {
     }
 
     /// Returns all copies and directories of a volume except the directory on `own`, with the newest copies first.
-    package static func all(of volume: String, on hosts: [HostStatus], besides own: String)
+    package static func replicas(of volume: String, on hosts: [HostStatus], excludingDirectoryOn own: String)
         -> [VolumeReplica]
     {
         let copies: [VolumeReplica] = hosts.flatMap { status in
@@ -44,9 +44,9 @@ package struct VolumeReplica: Hashable, Sendable {
                 host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil,
                 isOfOtherHome: record?.chosenOver == nil)
         }
-        func rank(_ instance: VolumeReplica) -> (UInt64, UInt64, String) {
+        func recencySortKey(_ instance: VolumeReplica) -> (UInt64, UInt64, String) {
             (instance.copy?.epoch ?? 0, instance.copy?.time ?? 0, instance.host)
         }
-        return copies.sorted { rank($0) > rank($1) } + directories
+        return copies.sorted { recencySortKey($0) > recencySortKey($1) } + directories
     }
 }

@@ -19,14 +19,14 @@ import Workloads
 
 package struct DockerAPI {
     let project: DockerProject
-    let usage = DomainUsage()
+    let usage = RemoteUsageCache()
 
     /// The API version that is advertised. Clients of any version get the same responses.
     private static let version = "1.47"
     private static let headers = ["Api-Version: \(version)", "Ostype: linux", "Swarm: inactive"]
     static let connectionsMaximum = 128
 
-    package static func runIfNamed(_ words: [String]) {
+    package static func runIfRequested(_ words: [String]) {
         guard words.count == 3, words[0] == DockerAPINames.serverSubcommand else { return }
         _ = mesh_close_range(3, .max)
         // On SIGTERM, signal the whole process group if this process leads its session, so that its children exit too.
@@ -51,98 +51,98 @@ package struct DockerAPI {
         }
     }
 
-    private static func failure(_ status: HTTPResponse.Status, _ message: String) -> HTTPResponse {
+    private static func errorResponse(_ status: HTTPResponse.Status, _ message: String) -> HTTPResponse {
         .json(.object(["message": .text(message)]), status)
     }
 
     /// Returns the response to a request, or nil if the response was already streamed to `connection`.
     func respond(to request: DockerRequest, _ connection: Int32) -> HTTPResponse? {
         guard request.isReadOnlyMethod else {
-            return DockerAPI.failure(
+            return DockerAPI.errorResponse(
                 .forbidden,
                 "mesh's Docker API is read-only; use mesh apply, mesh restart or mesh exec on a host")
         }
-        if let problem = request.problem { return DockerAPI.failure(.badRequest, problem) }
+        if let problem = request.problem { return DockerAPI.errorResponse(.badRequest, problem) }
         let path: [String] = request.path
         switch path.first {
         case "_ping": return HTTPResponse(type: "text/plain; charset=utf-8", body: Array("OK".utf8))
         case "version": return .json(DockerAPI.versionInfo)
         case "info", "containers", "events", "images", "networks": break
         case "services", "tasks", "nodes", "swarm":
-            return DockerAPI.failure(.unavailable, "This node is not a swarm manager.")
+            return DockerAPI.errorResponse(.unavailable, "This node is not a swarm manager.")
         default: return DockerAPI.unknown
         }
         let all: [DockerContainer]
         do throws(CommandError) { all = try project.waitForContainers() } catch {
-            return DockerAPI.failure(.unavailable, error.description)
+            return DockerAPI.errorResponse(.unavailable, error.description)
         }
         do throws(CommandError) { return try route(path, request, all, connection) } catch {
-            return DockerAPI.failure(.badRequest, error.description)
+            return DockerAPI.errorResponse(.badRequest, error.description)
         }
     }
 
-    private static let unknown = failure(
+    private static let unknown = errorResponse(
         .notFound,
         "mesh's Docker API supports only containers (with logs and stats), events, images and networks")
 
     private func route(
         _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32
     ) throws(CommandError) -> HTTPResponse? {
-        func stream(_ type: String, _ send: (ChunkedResponseWriter) -> Void) -> HTTPResponse? {
+        func streamResponse(_ type: String, _ send: (ChunkedResponseWriter) -> Void) -> HTTPResponse? {
             guard request.method == "GET" else { return HTTPResponse(type: type) }
             ChunkedResponseWriter(HTTPResponse(type: type, headers: DockerAPI.headers), to: connection).map(
                 send)
             return nil
         }
         switch path {
-        case ["info"]: return .json(info(all))
-        case ["containers", "json"]: return .json(DockerAPI.list(all, request))
+        case ["info"]: return .json(systemInfoJSON(all))
+        case ["containers", "json"]: return .json(DockerAPI.containerListJSON(all, request))
         case ["events"]:
-            let events = DockerEvents(project: project, filters: request.filters, until: request.until)
-            return stream("application/json") { events.send(to: $0, from: all) }
+            let events = DockerEventStream(project: project, filters: request.filters, until: request.until)
+            return streamResponse("application/json") { events.streamEvents(to: $0, initialContainers: all) }
         case _ where path[0] == "images" || path[0] == "networks":
-            return DockerResources(all).answer(path).map { .json($0) }
-                ?? DockerAPI.failure(.notFound, "No such \(path[0].dropLast()) in this project")
+            return DockerImagesAndNetworks(all).responseJSON(forPath: path).map { .json($0) }
+                ?? DockerAPI.errorResponse(.notFound, "No such \(path[0].dropLast()) in this project")
         default: break
         }
         guard path[0] == "containers", path.count >= 3 else { return DockerAPI.unknown }
         let called = path[1..<(path.count - 1)].joined(separator: "/")
-        guard let container = DockerAPI.find(called, among: all) else {
-            return DockerAPI.failure(.notFound, "No such container: \(called)")
+        guard let container = DockerAPI.findContainer(called, in: all) else {
+            return DockerAPI.errorResponse(.notFound, "No such container: \(called)")
         }
         switch path.last {
         case "json": return .json(container.details)
         case "logs":
-            return stream(
+            return streamResponse(
                 "application/vnd.docker.multiplexed-stream",
-                try DockerLogs(request, of: container, among: all).send)
+                try DockerLogs(request, of: container, among: all).streamLog)
         case "stats":
             let stats = DockerStats(container, among: all, usage)
             guard request.flags.contains("stream") else {
-                return .json(stats.sample(isAtOnce: request.flags.contains("one-shot")))
+                return .json(stats.sampleJSON(isOneShot: request.flags.contains("one-shot")))
             }
-            return stream("application/json", stats.send)
+            return streamResponse("application/json", stats.streamSamples)
         default: return DockerAPI.unknown
         }
     }
 
     /// Finds a container by its name, or by a unique prefix of its id.
-    static func find(_ text: String, among all: [DockerContainer]) -> DockerContainer? {
+    static func findContainer(_ text: String, in all: [DockerContainer]) -> DockerContainer? {
         let name = text.hasPrefix("/") ? String(text.dropFirst()) : text
         if let named = all.first(where: { $0.name == name }) { return named }
         let found = all.filter { $0.id.hasPrefix(text) }
         return found.count == 1 ? found[0] : nil
     }
 
-    static func list(_ all: [DockerContainer], _ request: DockerRequest) -> JSON {
+    static func containerListJSON(_ all: [DockerContainer], _ request: DockerRequest) -> JSON {
         let filters: DockerFilters = request.filters
         let limit: Int? = request.limit
         let showsAll = request.flags.contains("all") || filters.filtersByState || limit != nil
         let shown = all.filter {
-            (showsAll || [.running, .restarting].contains($0.state)) && filters.admits($0)
+            (showsAll || [.running, .restarting].contains($0.state)) && filters.matchesContainer($0)
         }
         let newest = shown.sorted { ($1.created, $0.slot) < ($0.created, $1.slot) }.prefix(limit ?? .max)
-        return .list(newest.map { $0.summary(at: WallTime.currentSeconds()) })
+        return .list(newest.map { $0.listEntryJSON(at: WallTime.currentSeconds()) })
     }
 
     private static var versionInfo: JSON {
@@ -158,7 +158,7 @@ package struct DockerAPI {
         ])
     }
 
-    private func info(_ all: [DockerContainer]) -> JSON {
+    private func systemInfoJSON(_ all: [DockerContainer]) -> JSON {
         let running = all.count { $0.state == .running }
         return .object([
             "ID": .text("mesh-" + project.namespace), "Name": .text(ownHostName()),

@@ -53,7 +53,7 @@ struct DockerContainer: Equatable {
     }
 
     /// Returns the instances of the same service on the same host, including this one.
-    func siblings(among all: [DockerContainer]) -> [DockerContainer] {
+    func sameServiceContainers(in all: [DockerContainer]) -> [DockerContainer] {
         all.filter { $0.slot.workload == slot.workload && $0.host == host }
     }
 
@@ -88,23 +88,26 @@ struct DockerContainer: Equatable {
     private var ports: [String] {
         let listed = (ownLabelValue(DockerAPINames.portsLabel) ?? "").split(separator: " ").map(String.init)
         let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
-        return Set(spelled + published.map(DockerContainer.target))
+        return Set(spelled + published.map(DockerContainer.containerPortSpec))
             .filter { UInt16($0.prefix { $0 != "/" }) != nil }.sorted()
     }
 
-    private static func target(_ line: PortPublication) -> String { "\(line.target)/\(line.port.protocol)" }
+    private static func containerPortSpec(_ line: PortPublication) -> String {
+        "\(line.target)/\(line.port.protocol)"
+    }
 }
 
 // MARK: - JSON responses
 
 extension DockerContainer {
     /// Returns the container's entry for `GET /containers/json`.
-    func summary(at now: Int) -> JSON {
+    func listEntryJSON(at now: Int) -> JSON {
         .object([
             "Id": .text(id), "Names": .list([.text("/" + name)]), "Image": .text(image),
             "ImageID": .text(imageID), "Command": .text(program), "Created": .number(created),
-            "State": .text(state.rawValue), "Status": .text(status(at: now)), "Labels": .texts(labels),
-            "Ports": .list(ports.flatMap(summaries)), "Mounts": .list([]),
+            "State": .text(state.rawValue), "Status": .text(statusText(at: now)),
+            "Labels": .stringObject(labels),
+            "Ports": .list(ports.flatMap(portListEntries)), "Mounts": .list([]),
             "HostConfig": .object(["NetworkMode": .text(network)]),
             "NetworkSettings": .object(["Networks": networks]),
         ])
@@ -113,14 +116,14 @@ extension DockerContainer {
     /// The response to `GET /containers/ID/json`.
     var details: JSON {
         let open = JSON.object(ports.map { JSON.Member(key: $0, value: .object([])) })
-        let bindings = JSON.object(ports.map { JSON.Member(key: $0, value: self.bindings(of: $0)) })
+        let bindings = JSON.object(ports.map { JSON.Member(key: $0, value: self.portBindingsJSON(of: $0)) })
         return .object([
             "Id": .text(id), "Name": .text("/" + name), "Created": .text(WallTime.rfc3339(seconds: created)),
             "Path": .text(program), "Args": .list([]), "Image": .text(imageID), "State": stateDetails,
             "RestartCount": .number(restarts), "Platform": .text("linux"), "Mounts": .list([]),
             "Config": .object([
                 "Hostname": .text(slot.workload.name), "Image": .text(image), "Env": .list([]),
-                "Cmd": .list([.text(program)]), "Labels": .texts(labels), "Tty": .bool(false),
+                "Cmd": .list([.text(program)]), "Labels": .stringObject(labels), "Tty": .bool(false),
                 "OpenStdin": .bool(false), "ExposedPorts": open,
             ]),
             "HostConfig": .object([
@@ -145,8 +148,8 @@ extension DockerContainer {
         return facts.addingMembers(["Health": .object(["Status": .text(health.rawValue), "Log": .list([])])])
     }
 
-    private func status(at now: Int) -> String {
-        let duration = DockerContainer.duration(max(0, now - since))
+    private func statusText(at now: Int) -> String {
+        let duration = DockerContainer.durationText(max(0, now - since))
         switch state {
         case .created: return "Created"
         case .restarting: return "Restarting (\(exitCode))"
@@ -157,7 +160,7 @@ extension DockerContainer {
         }
     }
 
-    private static func duration(_ seconds: Int) -> String {
+    private static func durationText(_ seconds: Int) -> String {
         let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
         let (size, name) = units.first { seconds >= 2 * $0.0 } ?? (1, seconds == 1 ? "second" : "seconds")
         return "\(seconds / size) \(name)"
@@ -174,19 +177,19 @@ extension DockerContainer {
     }
 
     private func publishedEndpoints(to port: String) -> [(address: JSON, port: Int)] {
-        published.filter { DockerContainer.target($0) == port }.map {
+        published.filter { DockerContainer.containerPortSpec($0) == port }.map {
             (.text($0.address.map { "\($0)" } ?? "0.0.0.0"), Int($0.port.port))
         }
     }
 
-    private func bindings(of port: String) -> JSON {
+    private func portBindingsJSON(of port: String) -> JSON {
         let all = publishedEndpoints(to: port).map {
             JSON.object(["HostIp": $0.address, "HostPort": .text("\($0.port)")])
         }
         return all.isEmpty ? .null : .list(all)
     }
 
-    private func summaries(of port: String) -> [JSON] {
+    private func portListEntries(of port: String) -> [JSON] {
         let number = port.prefix { $0 != "/" }
         let inner: JSON = .object([
             "PrivatePort": .number(Int(number) ?? 0), "Type": .text(String(port.dropFirst(number.count + 1))),
@@ -199,7 +202,7 @@ extension DockerContainer {
 }
 
 extension JSON {
-    static func texts(_ texts: [String: String]) -> JSON {
+    static func stringObject(_ texts: [String: String]) -> JSON {
         .object(texts.sorted { $0.key < $1.key }.map { Member(key: $0.key, value: .text($0.value)) })
     }
 }

@@ -37,7 +37,7 @@ struct DockerFilters: Equatable {
     /// Returns whether a container matches all label filters, and at least one value of each other filter.
     ///
     /// - Parameter action: the action of the event that is being filtered, if any.
-    func admits(_ container: DockerContainer, action: String = "") -> Bool {
+    func matchesContainer(_ container: DockerContainer, action: String = "") -> Bool {
         values.allSatisfy { key, wanted in
             let fits = { (value: String) in DockerFilters.matchesFilter(container, action, key, value) }
             return key == "label" ? wanted.allSatisfy(fits) : wanted.contains(where: fits)
@@ -51,7 +51,8 @@ struct DockerFilters: Equatable {
     {
         switch key {
         case "id": container.id.hasPrefix(value)
-        case "name": matches(container.name, value) || matches("/" + container.name, value)
+        case "name":
+            matchesNamePattern(container.name, value) || matchesNamePattern("/" + container.name, value)
         case "container": container.id.hasPrefix(value) || container.name == value
         case "label": container.labels.contains { value == $0.key || value == "\($0.key)=\($0.value)" }
         case "status": container.state.rawValue == value
@@ -66,7 +67,7 @@ struct DockerFilters: Equatable {
 
     /// Returns whether `pattern` matches part of `name`. Of Docker's regular expression syntax only `^`, `^/?` and `$` are
     /// supported, so that a client's pattern can't keep a host CPU busy.
-    private static func matches(_ name: String, _ pattern: String) -> Bool {
+    private static func matchesNamePattern(_ name: String, _ pattern: String) -> Bool {
         let begins = pattern.hasPrefix("^")
         let ends = pattern.hasSuffix("$")
         let part = pattern.dropFirst(pattern.hasPrefix("^/?") ? 3 : begins ? 1 : 0).dropLast(ends ? 1 : 0)

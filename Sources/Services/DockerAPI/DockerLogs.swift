@@ -21,7 +21,7 @@ struct DockerLogs {
         throws(CommandError)
     {
         self.container = container
-        hasSiblings = container.siblings(among: all).count > 1
+        hasSiblings = container.sameServiceContainers(in: all).count > 1
         streams = ["stdout", "stderr"].filter(request.flags.contains)
         guard !streams.isEmpty else {
             throw CommandError("no stream selected", fix: "add stdout=1 or stderr=1")
@@ -47,12 +47,12 @@ struct DockerLogs {
         return LogsReport(selection, hosts: hosts, as: .json)
     }
 
-    func send(to stream: ChunkedResponseWriter) {
+    func streamLog(to stream: ChunkedResponseWriter) {
         var hasSent: Bool = false
         // Notices and errors are dropped, because they may name other projects.
         let exitCode: Int32? = try? report.write(.current()) { text, _ in
             let frames: [UInt8] = text.split(separator: UInt8(ascii: "\n")).flatMap {
-                JSON(parsing: Array($0)).map(frame) ?? []
+                JSON(parsing: Array($0)).map(encodeLogEntry) ?? []
             }
             guard stream.sleepWhileConnected(milliseconds: 0), stream.send(frames) else { throw ClientGone() }
             hasSent = hasSent || !frames.isEmpty
@@ -60,13 +60,13 @@ struct DockerLogs {
         if exitCode != 0, !hasSent, let host = container.host {
             let why =
                 "the log of \(container.name) is on \(host), which is unreachable or denied access"
-            _ = stream.send(DockerLogs.frame(3, Array(why.utf8)))
+            _ = stream.send(DockerLogs.encodeFrame(3, Array(why.utf8)))
         }
         stream.end()
     }
 
     /// Encodes a log entry as a frame. Returns no bytes for an entry that the request doesn't select.
-    func frame(_ entry: JSON) -> [UInt8] {
+    func encodeLogEntry(_ entry: JSON) -> [UInt8] {
         guard let stream = entry["stream"].text, streams.contains(stream), let time = entry["time"].text,
             let moment = WallTime.milliseconds(rfc3339: time), moment >= since ?? 0, moment <= until ?? .max,
             [nil, "\(container.slot.workload)"].contains(entry["workload"].text)
@@ -74,13 +74,13 @@ struct DockerLogs {
         let text =
             (hasTimes ? time.dropLast() + "000000Z " : "") + (entry["text"].text ?? "")
             + (entry["whole"].bool == false ? "" : "\n")
-        return DockerLogs.frame(stream == "stdout" ? 1 : 2, Array(text.utf8))
+        return DockerLogs.encodeFrame(stream == "stdout" ? 1 : 2, Array(text.utf8))
     }
 
     /// Encodes a frame of Docker's multiplexed stream.
     ///
     /// - Parameter kind: 1 for stdout, 2 for stderr, 3 for an error of the engine.
-    private static func frame(_ kind: UInt8, _ bytes: [UInt8]) -> [UInt8] {
+    private static func encodeFrame(_ kind: UInt8, _ bytes: [UInt8]) -> [UInt8] {
         [kind, 0, 0, 0] + withUnsafeBytes(of: UInt32(bytes.count).bigEndian, Array.init) + bytes
     }
 }

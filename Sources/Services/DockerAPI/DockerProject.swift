@@ -34,7 +34,7 @@ struct DockerProject {
         guard let runner = try RunnerClient(paths) else { return nil }
         var found: [Slot: DockerContainer] = [:]
         for kept in try runner.listInstances() where kept.workload.namespace == namespace {
-            found[kept.slot] = ownContainer(kept)
+            found[kept.slot] = localContainer(kept)
         }
         var works = try DomainHosts(own: runner).placedWorkloads().works
         var ownHost: String?
@@ -64,8 +64,8 @@ struct DockerProject {
         }
     }
 
-    private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
-        var container = DockerProject.container(kept)
+    private func localContainer(_ kept: ManagedWorkload) -> DockerContainer {
+        var container = DockerProject.makeContainer(kept)
         // Take the start time from the launch record, because the duration that the runner reports is reset when the runner restarts.
         let directory =
             paths.managedWorkloadDirectory(kept.workload)
@@ -85,8 +85,8 @@ struct DockerProject {
             $0.key.workload.namespace == namespace && !slots.contains($0.key)
         }
         return
-            (told.map { DockerProject.container($0.managedWorkload(at: now)) }
-            + claimed.map(DockerProject.container))
+            (told.map { DockerProject.makeContainer($0.managedWorkload(at: now)) }
+            + claimed.map(DockerProject.makeContainer))
             .map {
                 var container = $0
                 container.host = status.host
@@ -95,7 +95,7 @@ struct DockerProject {
             }
     }
 
-    private static func container(_ kept: ManagedWorkload) -> DockerContainer {
+    private static func makeContainer(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerContainer(kept.slot)
         container.state =
             switch kept.state {
@@ -110,21 +110,21 @@ struct DockerProject {
         if container.state == .running {
             container.health = kept.health?.state
         } else {
-            container.exitCode = exitCode(kept.lastEnd)
+            container.exitCode = parseExitCode(kept.lastEnd)
         }
         return container
     }
 
     /// Parses the exit code from a `last_end` text of `mesh ps --json`. Returns 128 plus the number for a signal, 0 for an empty
     /// text, and 1 for any other text.
-    static func exitCode(_ end: String) -> Int {
+    static func parseExitCode(_ end: String) -> Int {
         for (prefix, base) in [("exit code ", 0), ("signal ", 128)] where end.hasPrefix(prefix) {
             return UInt8(end.dropFirst(prefix.count).prefix(while: \.isNumber)).map { base + Int($0) } ?? 1
         }
         return end.isEmpty ? 0 : 1
     }
 
-    private static func container(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
+    private static func makeContainer(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
         var container = DockerContainer(slot)
         let signs = claim.flags
         if claim.standing == .completed {

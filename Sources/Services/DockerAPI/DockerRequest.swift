@@ -28,7 +28,8 @@ struct DockerRequest: ParsedRequest, Equatable {
         if let first = path.first, first.hasPrefix("v"), Double(first.dropFirst()) != nil {
             path.removeFirst()
         }
-        flags = ["all", "stdout", "stderr", "timestamps", "follow", "stream", "one-shot"].filter(request.flag)
+        flags = ["all", "stdout", "stderr", "timestamps", "follow", "stream", "one-shot"].filter(
+            request.booleanParameter)
         if request.query["stream"] == nil { flags.append("stream") }
         limit = request.query["limit"].flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
         tail = request.query["tail"].flatMap { Int($0) }.flatMap { $0 >= 0 ? $0 : nil }
@@ -37,35 +38,36 @@ struct DockerRequest: ParsedRequest, Equatable {
                 filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofContainers)
             } else if path == ["events"] {
                 filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofEvents)
-                until = try request.time("until")
+                until = try request.timeParameter("until")
             } else if path.first == "containers", path.last == "logs" {
-                since = try request.time("since")
-                until = try request.time("until")
+                since = try request.timeParameter("since")
+                until = try request.timeParameter("until")
             }
         } catch { problem = error.description }
     }
 
     var item: CBOR {
-        func number(_ value: Int?) -> CBOR { value.map { .unsigned(UInt64($0)) } ?? .null }
+        func encodeOptionalInt(_ value: Int?) -> CBOR { value.map { .unsigned(UInt64($0)) } ?? .null }
         return .array([
-            .text(method), .texts(path), .texts(flags), number(limit), number(tail), number(since),
-            number(until),
+            .text(method), .texts(path), .texts(flags), encodeOptionalInt(limit), encodeOptionalInt(tail),
+            encodeOptionalInt(since),
+            encodeOptionalInt(until),
             .textKeyedMap(filters.values, as: CBOR.texts), problem.map(CBOR.text) ?? .null,
         ])
     }
 
     init(item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, count: 9)
-        func number(_ key: UInt64, atMost maximum: Int = .max) throws(CBORError) -> Int? {
+        func decodeOptionalInt(_ key: UInt64, atMost maximum: Int = .max) throws(CBORError) -> Int? {
             fields[key] == .null ? nil : Int(try fields.unsigned(key, in: 0...UInt64(maximum)))
         }
         method = try fields.text(0)
         path = try fields.texts(1)
         flags = try fields.texts(2)
-        limit = try number(3)
-        tail = try number(4)
-        since = try number(5, atMost: DockerRequest.timeMaximum)
-        until = try number(6, atMost: DockerRequest.timeMaximum)
+        limit = try decodeOptionalInt(3)
+        tail = try decodeOptionalInt(4)
+        since = try decodeOptionalInt(5, atMost: DockerRequest.timeMaximum)
+        until = try decodeOptionalInt(6, atMost: DockerRequest.timeMaximum)
         filters = DockerFilters(values: try fields.textKeyedMap(7) { $0.asArray?.compactMap(\.asText) })
         problem = fields[8]?.asText
     }
@@ -73,13 +75,13 @@ struct DockerRequest: ParsedRequest, Equatable {
 
 extension HTTPRequest {
     /// Parses a boolean query parameter as Docker does.
-    fileprivate func flag(_ name: String) -> Bool {
+    fileprivate func booleanParameter(_ name: String) -> Bool {
         !["", "0", "no", "false", "none"].contains(query[name]?.lowercased() ?? "")
     }
 
     /// Parses a time parameter (`1767225600.5`, or RFC 3339 in UTC) into milliseconds since 1970. Returns nil if the parameter is
     /// absent, zero or negative.
-    fileprivate func time(_ name: String) throws(CommandError) -> Int? {
+    fileprivate func timeParameter(_ name: String) throws(CommandError) -> Int? {
         guard let text = query[name], !text.isEmpty else { return nil }
         guard let seconds = Double(text) ?? WallTime.seconds(rfc3339: text).map(Double.init),
             abs(seconds) < Double(DockerRequest.timeMaximum / 1_000)

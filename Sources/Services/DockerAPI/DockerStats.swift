@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 struct DockerStats {
-    private struct Reading {
+    private struct UsageReading {
         /// The time of the reading, in seconds since 1970.
         var time = 0
         var usage = ProcessUsage()
@@ -24,12 +24,14 @@ struct DockerStats {
     private let launcher: Int32
     /// The container's index among the service's running instances on its host.
     private let rank: Int
-    private let others: DomainUsage
+    private let others: RemoteUsageCache
 
-    init(_ container: DockerContainer, among all: [DockerContainer], _ others: DomainUsage) {
+    init(_ container: DockerContainer, among all: [DockerContainer], _ others: RemoteUsageCache) {
         self.container = container
         self.others = others
-        rank = container.siblings(among: all).count { $0.state == .running && $0.slot < container.slot }
+        rank = container.sameServiceContainers(in: all).count {
+            $0.state == .running && $0.slot < container.slot
+        }
         launcher = container.host == nil && container.run > 0 ? mesh_pidfd_open(pid_t(container.run)) : -1
     }
 
@@ -38,11 +40,11 @@ struct DockerStats {
     /// Reads the container's current usage.
     ///
     /// - Parameter age: the maximum age of a cached reading from another host, in milliseconds.
-    private func read(within age: Int) -> Reading {
-        var reading = Reading(
+    private func readUsage(maximumAge age: Int) -> UsageReading {
+        var reading = UsageReading(
             time: WallTime.currentSeconds(), milliseconds: MonotonicTime.millisecondsExcludingSuspend())
         if let host = container.host, container.state == .running {
-            let found = others.programs(of: container.slot.workload, on: host, within: age)
+            let found = others.instanceUsages(of: container.slot.workload, on: host, maximumAge: age)
             reading.milliseconds = found.milliseconds
             reading.usage = found.usages.dropFirst(rank).first ?? ProcessUsage()
         } else if launcher >= 0, !hasEnded {
@@ -54,30 +56,30 @@ struct DockerStats {
     /// Returns one stats object.
     ///
     /// - Parameter isAtOnce: returns immediately, without a second reading to compare with.
-    func sample(isAtOnce: Bool) -> JSON {
-        let first = read(within: DomainUsage.usualAge)
-        guard !isAtOnce else { return json(first, after: Reading()) }
+    func sampleJSON(isOneShot isAtOnce: Bool) -> JSON {
+        let first = readUsage(maximumAge: RemoteUsageCache.usualAge)
+        guard !isAtOnce else { return statsJSON(first, after: UsageReading()) }
         sleep(1)
-        return json(read(within: 900), after: first)
+        return statsJSON(readUsage(maximumAge: 900), after: first)
     }
 
     /// Streams a sample every second, until the client disconnects or a program on this host exits.
-    func send(to stream: ChunkedResponseWriter) {
-        var before = Reading()
-        var last = Reading()
+    func streamSamples(to stream: ChunkedResponseWriter) {
+        var before = UsageReading()
+        var last = UsageReading()
         while !hasEnded {
-            let reading = read(within: before.time == 0 ? 900 : DomainUsage.usualAge)
+            let reading = readUsage(maximumAge: before.time == 0 ? 900 : RemoteUsageCache.usualAge)
             if reading.milliseconds != last.milliseconds { before = last }
             last = reading
-            guard stream.send(Array("\(json(last, after: before))\n".utf8)),
+            guard stream.send(Array("\(statsJSON(last, after: before))\n".utf8)),
                 stream.sleepWhileConnected(milliseconds: 1_000)
             else { return }
         }
         stream.end()
     }
 
-    private func json(_ reading: Reading, after before: Reading) -> JSON {
-        func processor(_ reading: Reading) -> JSON {
+    private func statsJSON(_ reading: UsageReading, after before: UsageReading) -> JSON {
+        func cpuStatsJSON(_ reading: UsageReading) -> JSON {
             let nanoseconds = reading.usage.ticks &* (1_000_000_000 / ProcessUsage.ticksPerSecond)
             return .object([
                 "cpu_usage": .object(["total_usage": .number(Int(clamping: nanoseconds))]),
@@ -91,8 +93,8 @@ struct DockerStats {
         return .object([
             "id": .text(container.id), "name": .text("/" + container.name),
             "read": .text(WallTime.rfc3339(seconds: reading.time)),
-            "preread": .text(WallTime.rfc3339(seconds: before.time)), "cpu_stats": processor(reading),
-            "precpu_stats": processor(before),
+            "preread": .text(WallTime.rfc3339(seconds: before.time)), "cpu_stats": cpuStatsJSON(reading),
+            "precpu_stats": cpuStatsJSON(before),
             "memory_stats": .object([
                 "usage": .number(Int(clamping: reading.usage.memory)), "limit": .number(limit),
                 "stats": .object(["inactive_file": .number(0)]),

@@ -18,15 +18,15 @@ package enum BlobServer {
             StandardError.write("cannot listen on port \(ImageServerWorkload.port): \(errorText(errno))\n")
             exit(1)
         }
-        HTTPServer(listener: listener).serveConnections { answer($0, directory) }
+        HTTPServer(listener: listener).serveConnections { serveConnection($0, directory) }
     }
 
     // MARK: Serving a connection
 
-    static func answer(_ connection: Int32, _ directory: String) {
+    static func serveConnection(_ connection: Int32, _ directory: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
         let item: CBOR? = SandboxedRequestParser.readHead(
-            from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.item(parsing:))
+            from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.parseToCBOR(_:))
         guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {
             let request = try BlobRequest(item: item)
@@ -35,14 +35,14 @@ package enum BlobServer {
             guard file >= 0, fstat(file, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
                 request.start <= UInt64(status.st_size)
             else { throw .unknown }
-            send(connection, request, file, Int(status.st_size))
+            sendBlob(connection, request, file, Int(status.st_size))
         } catch {
             _ = FileBytes.write(
                 HTTPMessageHead.encodeResponse(error.rawValue, fields: ["Content-Length: 0"]), to: connection)
         }
     }
 
-    private static func send(_ connection: Int32, _ request: BlobRequest, _ file: Int32, _ size: Int) {
+    private static func sendBlob(_ connection: Int32, _ request: BlobRequest, _ file: Int32, _ size: Int) {
         let start = Int(request.start)
         let range = start > 0 ? ["Content-Range: bytes \(start)-\(max(start, size - 1))/\(size)"] : []
         let fields = [

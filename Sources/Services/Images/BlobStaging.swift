@@ -16,14 +16,14 @@ struct BlobStaging {
     private var shared: String { paths.imageBlobsDirectory + "/sha256" }
 
     /// Runs `copy`, and moves its blobs to the shared directory. Layers are kept after a failure too, for the next attempt.
-    func receive(_ copy: () throws(CommandError) -> Void) throws(CommandError) {
+    func stageAndCommit(_ copy: () throws(CommandError) -> Void) throws(CommandError) {
         for directory in [shared, layout + "/blobs", own] where mkdir(directory, 0o755) < 0 && errno != EEXIST
         {
             throw WriteFailure.unwritable(directory)
         }
         shareDownloadedLayers()
-        for name in layers(in: shared) where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0
-        {
+        for name in layerBlobNames(in: shared)
+        where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0 {
             throw WriteFailure.unwritable(own)
         }
         do {
@@ -43,10 +43,10 @@ struct BlobStaging {
             unlink(path)
         }
         guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
-        try linkShared()
+        try linkSharedBlobDirectory()
     }
 
-    func linkShared() throws(CommandError) {
+    func linkSharedBlobDirectory() throws(CommandError) {
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
     }
 
@@ -57,13 +57,13 @@ struct BlobStaging {
         for copy in FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory) where !copy.contains(".")
         {
             let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"
-            for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
+            for name in layerBlobNames(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
     }
 
     /// Returns the names of the blobs in `directory` that are layers. A blob is excluded if its first byte could start a
     /// manifest, whether intact or damaged.
-    private func layers(in directory: String) -> [String] {
+    private func layerBlobNames(in directory: String) -> [String] {
         FileBytes.entryNames(inDirectory: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             guard file >= 0 else { return false }

@@ -2,7 +2,7 @@ import HostSupport
 import Workloads
 
 package enum ImageArgument {
-    package static func name(_ text: String) throws(CommandError) -> ImageName {
+    package static func parseImageName(_ text: String) throws(CommandError) -> ImageName {
         do throws(ConfigurationError) { return try ImageName(parsing: text) } catch {
             throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }

@@ -20,39 +20,39 @@ extension ImageStore {
         let told =
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
-            do throws(CommandError) { return try fetch(ordered: ordered, as: name) } catch {
+            do throws(CommandError) { return try fetchImage(digest: ordered, as: name) } catch {
                 // Fall back to the tag only if the order has no registry origin, as in earlier releases, and no local image has
                 // that name. The tag may point to another image by now.
                 guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
                 why = "; \(error.what)"
             }
         }
-        do throws(CommandError) { return try bring(source, as: name, login: login) } catch {
-            if why.isEmpty, let digest = DomainImages.deployedDigest(name, paths) {
-                others.domain = DomainImages(digest, paths)
-                if others.domain != nil, let image = try? bring(others, as: name) { return image }
+        do throws(CommandError) { return try fetchAndStore(source, as: name, login: login) } catch {
+            if why.isEmpty, let digest = PeerImageFetcher.deployedDigest(name, paths) {
+                others.domain = PeerImageFetcher(digest, paths)
+                if others.domain != nil, let image = try? fetchAndStore(others, as: name) { return image }
             }
             throw CommandError(error.what + why, fix: error.fix, exitCode: error.exitCode)
         }
     }
 
     /// Fetches the image for a deployment order's digest: from another host, or from its registry by the digest of its index.
-    func fetch(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
+    func fetchImage(digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: MultiPlatformImageInfo? = origin(of: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
         if origin?.hasVariant(forArchitecture: ImageArchitecture.own) != true,
-            let domain = DomainImages(digest, paths)
+            let domain = PeerImageFetcher(digest, paths)
         {
             var source = ImageSource(of: name)
             source.domain = domain
-            do { return try bring(source, as: name) } catch { failure = error }
+            do { return try fetchAndStore(source, as: name) } catch { failure = error }
         }
         guard let index = origin?.index, !index.isEmpty else { throw failure }
         var source = ImageSource(of: name, index: index)
         source.isOrdered = true
         let own: StoredImage =
-            if let known = image(name, index: index) { known } else { try bring(source, as: name) }
+            if let known = image(name, index: index) { known } else { try fetchAndStore(source, as: name) }
         if own.digest != digest { try pin(own, as: name, for: digest) }
         return own
     }
@@ -66,7 +66,7 @@ extension ImageStore {
     }
 }
 
-extension DomainImages {
+extension PeerImageFetcher {
     /// Returns the digest that a stored order uses for the image `name`, or nil if no order uses that image.
     static func deployedDigest(_ name: ImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }

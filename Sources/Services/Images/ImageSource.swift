@@ -21,7 +21,7 @@ package struct ImageSource {
     /// The number of seconds without progress after which a download from a registry is aborted.
     package var timeout = 60
     /// The other hosts of the domain to fetch from instead of `reference`, if set.
-    package var domain: DomainImages?
+    package var domain: PeerImageFetcher?
 
     /// Whether the image is requested by a deployment order instead of by a user.
     var isOrdered = false
@@ -45,13 +45,15 @@ package struct ImageSource {
     /// Resolves the tag to a digest at the registry. All further requests use that digest, because the tag may move meanwhile.
     ///
     /// - Returns: nil unless the source is a registry that has the image in a format with stable digests.
-    mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
+    mutating func resolveTagToDigest(_ name: ImageName) throws(CommandError) -> (
+        index: String, platforms: [String]
+    )? {
         guard domain == nil, registry != nil else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ExternalToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
+        let run: ExternalToolRun = try runSkopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
-        guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
+        guard run.hasSucceeded else { throw ImageToolErrors.translateError(run.errorOutput, self) }
         guard let document = JSON(parsing: run.output), document["schemaVersion"].integer == 2 else {
             return nil
         }
@@ -73,13 +75,13 @@ package struct ImageSource {
     /// - Parameters:
     ///   - optionPrefix: the prefix of the subcommand's options that apply to the source.
     ///   - hasStalled: called every second; returning true aborts a request to a registry.
-    private func skopeo(
+    private func runSkopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
     ) throws(CommandError) -> ExternalToolRun {
         let isHidden = ImageSource.skipSystemLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
-        let loginFile: InheritedFile? = try login?.file(for: registry ?? "")
+        let loginFile: InheritedFile? = try login?.makeAuthFile(for: registry ?? "")
         defer { withExtendedLifetime(loginFile) {} }
         let access: [String] =
             (loginFile.map { ["--\(optionPrefix)authfile", $0.path] } ?? [])
@@ -105,14 +107,14 @@ package struct ImageSource {
 
     /// Copies the image into an OCI layout, under the tag `image`.
     package func copy(into layout: String, options: [String] = []) throws(CommandError) {
-        if let domain { return try domain.copy(title, into: layout) }
+        if let domain { return try domain.copyImage(titled: title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { UserNotices.send("\(title)\n") }
         var last = ""
         var since = MonotonicTime.millisecondsExcludingSuspend()
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
-        let run: ExternalToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
+        let run: ExternalToolRun = try runSkopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progressFingerprint(in: layout)
             if now != last {
                 last = now
@@ -120,7 +122,7 @@ package struct ImageSource {
             }
             return MonotonicTime.millisecondsExcludingSuspend() - since > timeout * 1_000
         }
-        guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
+        guard run.hasSucceeded else { throw ImageToolErrors.translateError(run.errorOutput, self) }
     }
 
     /// The command prefix for skopeo and buildah. The prefix unsets `DOCKER_CONFIG` if that directory has no `config.json`,
@@ -156,12 +158,12 @@ package struct ImageSource {
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ExternalToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
+        let run: ExternalToolRun = try runSkopeo(["inspect", "--config", "--raw", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.
         guard run.hasSucceeded || registry == nil else {
-            throw ImageToolErrors.failure(run.errorOutput, self)
+            throw ImageToolErrors.translateError(run.errorOutput, self)
         }
         return JSON(parsing: run.output) ?? .null
     }

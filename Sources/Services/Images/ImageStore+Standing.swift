@@ -17,7 +17,7 @@ extension ImageStore {
     /// Records which deployed digests a newly stored image is meant to replace.
     ///
     /// - Parameter isChosen: whether a user pulled, imported or built the image, as opposed to it being fetched for an order.
-    func noteArrival(of name: ImageName, isChosen: Bool) throws(CommandError) {
+    func recordReplacedDigests(of name: ImageName, isChosenByUser isChosen: Bool) throws(CommandError) {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
         let (path, text): (String, String) = (
@@ -29,7 +29,7 @@ extension ImageStore {
 
     /// Returns the digest with which the domain runs a workload's image, if this host should switch to it. Returns nil if there
     /// is no such order, or if the local image is the same version or is meant to replace the deployed one.
-    package func deployedDigest(of name: ImageName, in workload: WorkloadName) -> String? {
+    package func digestToAdopt(for name: ImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
@@ -44,13 +44,15 @@ extension ImageStore {
 
     /// Points `name` to the image with this digest, fetching it from another host if necessary.
     package func adoptDigest(_ digest: String, as name: ImageName) throws(CommandError) {
-        try assignName(name, to: try fetch(ordered: digest, as: name))
-        try noteArrival(of: name, isChosen: false)
+        try assignName(name, to: try fetchImage(digest: digest, as: name))
+        try recordReplacedDigests(of: name, isChosenByUser: false)
     }
 
     /// Returns the digest and the origin that an order should use for this host's image. The deployed digest is retained if
     /// `image` is only another platform's build of the same version.
-    package func digestForOrder(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?)
+    package func digestForOrder(
+        of image: StoredImage, named name: ImageName, currentSpec standing: WorkloadSpec?
+    )
         -> (
             digest: String, origin: MultiPlatformImageInfo?
         )
@@ -76,7 +78,7 @@ extension ImageStore {
     /// Returns whether the name's current image came from its registry.
     package func isFromRegistry(_ name: ImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
-        let count = readlink(originLink(name), &target, target.count)
+        let count = readlink(originSymlinkPath(name), &target, target.count)
         return count > 0
             && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
@@ -85,7 +87,9 @@ extension ImageStore {
     /// find it in the orders.
     ///
     /// - Parameter versions: see `StoredOrders.currentAndPreviousSpecs`.
-    package func healthCheck(ofImage digest: String, named name: ImageName, among versions: [WorkloadSpec])
+    package func healthCheck(
+        ofImage digest: String, named name: ImageName, fallbackSpecs versions: [WorkloadSpec]
+    )
         -> HealthCheck?
     {
         image(name, digest: digest)?.healthCheck

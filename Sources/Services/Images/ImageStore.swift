@@ -5,7 +5,7 @@
 //   skopeo copies into a separate layout below `coming` (`BlobStaging`). A layer that is already present isn't downloaded
 //   again, even after an interrupted copy. umoci unpacks the image next to that layout. Both are renamed into place once they
 //   are complete and synced, and only then is the name written, so a partial image is never found. Before that, files of
-//   layers shared with other images become hard links to theirs (`TreeLinks`).
+//   layers shared with other images become hard links to theirs (`ImageTreeDeduplicator`).
 //
 //   An image whose name moves to another image stays pinned by its digest while a current or previous order names it.
 //
@@ -77,27 +77,30 @@ package struct ImageStore {
     /// Fetches an image, and stores it under `name`.
     ///
     /// - Parameter takesName: if false, the image is only pinned by its digest, and the name still refers to its current image.
-    package func bring(
-        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
+    package func fetchAndStore(
+        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil,
+        assignsName takesName: Bool = true
     ) throws(CommandError) -> StoredImage {
-        let access = RegistryAccess(paths)
+        let access = RegistryCredentialStore(paths)
         var login: RegistryLogin? = login
         if login == nil, source.registry != nil, source.domain == nil {
             let found = RegistryLogin.find(for: name)
             login = found.map { $0.isKnownToSkopeo ? nil : $0.login } ?? access.login(for: name)
         }
         return try access.withStoredVariables(name) { () throws(CommandError) in
-            try download(source, as: name, login: login, takesName: takesName)
+            try download(source, as: name, login: login, assignsName: takesName)
         }
     }
 
-    private func download(_ source: ImageSource, as name: ImageName, login: RegistryLogin?, takesName: Bool)
+    private func download(
+        _ source: ImageSource, as name: ImageName, login: RegistryLogin?, assignsName takesName: Bool
+    )
         throws(CommandError) -> StoredImage
     {
         // Reset the umask, because paths for which the image gives no mode, especially its root, must be readable.
         umask(0o022)
         try paths.makeImageDirectories()
-        let lock = try lock(LOCK_SH)
+        let lock = try acquireStoreLock(LOCK_SH)
         defer { close(lock) }
         let layout =
             "\(paths.incomingImagesDirectory)/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
@@ -108,17 +111,17 @@ package struct ImageStore {
         try PrivateDirectory.make(layout, in: paths)
         var source = source
         source.login = login
-        let version = try source.resolve(name)
+        let version = try source.resolveTagToDigest(name)
         let staging = BlobStaging(layout: layout, paths: paths)
         if source.domain == nil {
-            try staging.receive { () throws(CommandError) in try source.copy(into: layout) }
+            try staging.stageAndCommit { () throws(CommandError) in try source.copy(into: layout) }
         } else {
             // Blobs from other hosts go directly to the shared directory: they are renamed into place, and partial downloads stay
             // there to be resumed.
-            try staging.linkShared()
+            try staging.linkSharedBlobDirectory()
             try source.copy(into: layout)
         }
-        let document = try ImageDocument(in: layout)
+        let document = try ImageMetadata(in: layout)
         guard document.system == "linux", ImageArchitecture.canRun(document.architecture) else {
             throw CommandError(
                 "\(source.title) is for \(document.system) on \(document.architecture), and this host is linux on "
@@ -129,12 +132,12 @@ package struct ImageStore {
         stored.arrived = UInt64(WallTime.currentSeconds()) * 1_000
         if let version { (stored.index, stored.platforms) = version }
         stored.hasOneOwner = try mappedUserIDCount() == 1
-        try unpack(layout, document, stored, by: tree)
+        try unpack(layout, document, stored, temporaryDirectory: tree)
         try commitLayout(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
             try assignName(name, to: stored)
-            try noteArrival(of: name, isChosen: source.domain == nil && !source.isOrdered)
-            if source.registry != nil { noteFetched(stored, as: name) }
+            try recordReplacedDigests(of: name, isChosenByUser: source.domain == nil && !source.isOrdered)
+            if source.registry != nil { recordRegistryOrigin(stored, as: name) }
         } else {
             try pin(stored, as: name, for: stored.digest)
         }
@@ -153,10 +156,10 @@ package struct ImageStore {
         unlink(paths.imageMetadataFile(name, pinned: stored.digest))
     }
 
-    /// Runs `body` under the shared lock, so that `removeUnusedData` deletes no image data meanwhile.
+    /// Runs `body` under the shared lock, so that `removeUnusedImageData` deletes no image data meanwhile.
     package func withSharedLock(_ body: () throws -> Void) throws {
         try paths.makeImageDirectories()
-        let lock = try lock(LOCK_SH)
+        let lock = try acquireStoreLock(LOCK_SH)
         defer { close(lock) }
         try body()
     }
@@ -166,7 +169,9 @@ package struct ImageStore {
         Int(String(decoding: try UserNamespaceCommands.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
 
-    private func unpack(_ original: String, _ document: ImageDocument, _ image: StoredImage, by draft: String)
+    private func unpack(
+        _ original: String, _ document: ImageMetadata, _ image: StoredImage, temporaryDirectory draft: String
+    )
         throws(CommandError)
     {
         let location = paths.unpackedImageDirectory(image)
@@ -190,14 +195,14 @@ package struct ImageStore {
         let script = """
             umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
             draft=$2 place=$3 mesh=$5; shift 5
-            for other; do "$mesh" \(TreeLinks.subcommand) "$draft" "$other"; done
+            for other; do "$mesh" \(ImageTreeDeduplicator.subcommand) "$draft" "$other"; done
             sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
         let mesh = ProgramSearch.findMeshProgram("mesh") ?? "mesh"
         let run = try UserNamespaceCommands.runUnpackScript(
             script,
             [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
-                + trees(sharing: document, image),
+                + treesSharingLayers(with: document, image),
             into: paths.imagesDirectory,
             makesDevices: true)
         guard !run.hasSucceeded, FileStatus(location) == nil else { return }
@@ -206,21 +211,21 @@ package struct ImageStore {
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
         _ = try? UserNamespaceCommands.removeTrees([draft])
-        let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
+        let blobs = ImageMetadata.blobDigests(in: layout).map { ImageMetadata.blobPath($0, in: layout) }
         if UserNamespaceCommands.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
             throw WriteFailure.diskFull(image.title)
         }
         throw CommandError(
-            "cannot unpack \(image.title): \(ImageToolErrors.lastOutput(run.errorOutput))",
+            "cannot unpack \(image.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
             fix: "pull it again, or check whether other images unpack")
     }
 
     /// Returns a small set of unpacked trees that together contain all of the image's layers that are already present.
-    private func trees(sharing document: ImageDocument, _ image: StoredImage) -> [String] {
+    private func treesSharingLayers(with document: ImageMetadata, _ image: StoredImage) -> [String] {
         let others = (images() + images(in: paths.pinnedImagesDirectory)).filter {
             $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.unpackedImageDirectory($0)) != nil
         }.map { other in
-            (other, (try? ImageDocument(in: "\(paths.imageLayoutsDirectory)/\(other.hash)"))?.layers ?? [])
+            (other, (try? ImageMetadata(in: "\(paths.imageLayoutsDirectory)/\(other.hash)"))?.layers ?? [])
         }
         var (open, trees) = (document.layers, [String]())
         while let (best, layers) = others.max(by: {
@@ -261,7 +266,7 @@ package struct ImageStore {
         else {
             throw WriteFailure.unwritable(image.name)
         }
-        unlink(originLink(name))
+        unlink(originSymlinkPath(name))
         unlink(replacedDigestsFile(name))
         unlink(dockerImportsFile(name))
     }
@@ -274,12 +279,12 @@ package struct ImageStore {
 
     /// Removes image data that has no name, isn't pinned and isn't in use. Does nothing while another process holds the store's
     /// lock, for example during a pull.
-    package func removeUnusedData() throws(CommandError) {
+    package func removeUnusedImageData() throws(CommandError) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
-        let lock = try lock(LOCK_EX | LOCK_NB)
+        let lock = try acquireStoreLock(LOCK_EX | LOCK_NB)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
-        let known = images() + prunePinned()
+        let known = images() + pruneUnusedPins()
         var over = FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory).map {
             "\(paths.incomingImagesDirectory)/\($0)"
         }
@@ -288,7 +293,7 @@ package struct ImageStore {
             let location = "\(paths.imageTreesDirectory)/\(name)"
             let tree = open(location, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if !trees.contains(location), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
-                over.append(setAside(location))
+                over.append(renameForRemoval(location))
             }
             if tree >= 0 { close(tree) }
         }
@@ -298,9 +303,9 @@ package struct ImageStore {
             let layout = "\(paths.imageLayoutsDirectory)/\(hash)"
             if hashes.contains(hash) {
                 needed.formUnion(
-                    ImageDocument.blobs(in: layout).map { String($0.dropFirst("sha256:".count)) })
+                    ImageMetadata.blobDigests(in: layout).map { String($0.dropFirst("sha256:".count)) })
             } else {
-                over.append(setAside(layout))
+                over.append(renameForRemoval(layout))
             }
         }
         let blobs = paths.imageBlobsDirectory + "/sha256"
@@ -313,13 +318,13 @@ package struct ImageStore {
 
     /// Renames a directory before its removal, so that a pull doesn't mistake the remains of an interrupted removal for a
     /// complete image. The parent stays the same, because moving a directory elsewhere needs write access to it.
-    private func setAside(_ location: String) -> String {
+    private func renameForRemoval(_ location: String) -> String {
         let aside = "\(FilePath.directory(of: location))/gone-\(UInt64.random(in: 0...(.max)))"
         return rename(location, aside) == 0 ? aside : location
     }
 
     /// Deletes the pins that are no longer needed, and returns the images that stay pinned.
-    private func prunePinned() -> [StoredImage] {
+    private func pruneUnusedPins() -> [StoredImage] {
         let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
             !$0.contains(".")
         }
@@ -342,7 +347,7 @@ package struct ImageStore {
 
     /// Takes the image store's lock, and returns its descriptor. Returns -1 if another process holds the lock and `kind` is
     /// non-blocking.
-    private func lock(_ kind: Int32) throws(CommandError) -> Int32 {
+    private func acquireStoreLock(_ kind: Int32) throws(CommandError) -> Int32 {
         let path = paths.imagesDirectory + "/lock"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw WriteFailure.unwritable(path) }
@@ -352,13 +357,13 @@ package struct ImageStore {
     }
 
     /// Records that the name's image came from its registry. Without this record, the image is fetched again only by `--pull`.
-    func noteFetched(_ image: StoredImage, as name: ImageName) {
-        unlink(originLink(name))
-        symlink(image.digest, originLink(name))
+    func recordRegistryOrigin(_ image: StoredImage, as name: ImageName) {
+        unlink(originSymlinkPath(name))
+        symlink(image.digest, originSymlinkPath(name))
     }
 
     /// Returns the path of a symlink whose target is the digest that the name had in its registry.
-    package func originLink(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".fetched" }
+    package func originSymlinkPath(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".fetched" }
 }
 
 extension StoredImage {

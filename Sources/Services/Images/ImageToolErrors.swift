@@ -4,71 +4,71 @@ import Glibc
 import HostSupport
 
 package enum ImageToolErrors {
-    static func failure(_ said: String, _ source: ImageSource) -> CommandError {
+    static func translateError(_ said: String, _ source: ImageSource) -> CommandError {
         // Remove names and addresses before matching, because they may contain any word, such as "x509" or "404".
         let lower = said.lowercased().split(separator: " ")
             .filter { word in source.registry.map { !word.contains($0.lowercased()) } ?? true }
             .filter { !$0.contains("://") }.joined(separator: " ")
         let registry = source.registry ?? "the source"
-        func has(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
-        if has("no space left", "disk quota exceeded") { return WriteFailure.diskFull(source.title) }
-        if has("no image found in manifest list", "no image found in image index") {
+        func mentionsAny(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
+        if mentionsAny("no space left", "disk quota exceeded") { return WriteFailure.diskFull(source.title) }
+        if mentionsAny("no image found in manifest list", "no image found in image index") {
             return CommandError(
                 "there is no \(source.title) for this host's architecture",
                 fix: "choose another tag, or an image that was built for it")
         }
-        if has("toomanyrequests", "too many requests") {
+        if mentionsAny("toomanyrequests", "too many requests") {
             return CommandError(
                 "reached the pull rate limit of \(registry)", fix: "wait, or log in: --login USER")
         }
-        if has("unauthorized", "authentication required", "denied"), source.login != nil {
+        if mentionsAny("unauthorized", "authentication required", "denied"), source.login != nil {
             return CommandError(
                 "\(registry) rejected the user name and password for \(source.title)",
                 fix: "try again, and check the image's name")
         }
-        if has("unauthorized", "authentication required", "denied", "invalid username/password") {
+        if mentionsAny("unauthorized", "authentication required", "denied", "invalid username/password") {
             return CommandError(
                 "\(registry) denied access to \(source.title): it requires a login or does not exist",
                 fix:
                     "check its name; to log in: mesh image pull --login USER \(source.title), or skopeo login \(registry)"
             )
         }
-        if has("manifest unknown", "name unknown", "not found", " 404 ", " 404,") {
+        if mentionsAny("manifest unknown", "name unknown", "not found", " 404 ", " 404,") {
             return CommandError("\(registry) has no \(source.title)", fix: "check its name and tag")
         }
-        if has("proxyconnect") {
+        if mentionsAny("proxyconnect") {
             return CommandError(
-                "cannot reach the proxy for \(registry): \(lastOutput(said))",
+                "cannot reach the proxy for \(registry): \(lastErrorMessage(said))",
                 fix: "change or clear HTTPS_PROXY; update: uses the value saved by mesh apply")
         }
-        if has("no such host", "server misbehaving", "temporary failure in name resolution") {
+        if mentionsAny("no such host", "server misbehaving", "temporary failure in name resolution") {
             return CommandError(
                 "cannot resolve the registry \(registry)", fix: "check its name, and this host's DNS")
         }
-        if has("server gave http response to https client") {
+        if mentionsAny("server gave http response to https client") {
             return CommandError(
                 "\(registry) uses plain HTTP, which is allowed only for registries on this host",
                 fix: "give it a certificate, or mark it as insecure in /etc/containers/registries.conf")
         }
-        if has("x509") {
+        if mentionsAny("x509") {
             return CommandError(
-                "cannot verify the certificate of \(registry): \(lastOutput(said))",
+                "cannot verify the certificate of \(registry): \(lastErrorMessage(said))",
                 fix: "put its CA certificate in /etc/containers/certs.d/\(registry)/ca.crt")
         }
-        if has(
+        if mentionsAny(
             "connection refused", "i/o timeout", "no route to host", "network is unreachable",
             "unexpected eof",
             "connection reset", "deadline exceeded")
         {
             return CommandError(
-                "the connection to \(registry) failed: \(lastOutput(said))",
+                "the connection to \(registry) failed: \(lastErrorMessage(said))",
                 fix: "try again to resume the download")
         }
-        return CommandError("cannot pull \(source.title): \(lastOutput(said))", fix: "check the name")
+        return CommandError("cannot pull \(source.title): \(lastErrorMessage(said))", fix: "check the name")
     }
 
     /// Returns the last message of a log in the format `time=… level=… msg="…"`, or else the last line.
-    package static func lastOutput(_ said: String) -> String {
+    package static func lastErrorMessage(_ said: String) -> String {
         // Skip tar's summary line, because the cause is printed before it.
         let lines = said.split(separator: "\n").filter { !$0.hasSuffix("due to previous errors") }
         guard let line = lines.last.map(String.init) else {

@@ -22,7 +22,7 @@ package struct RegistryLogin {
     }
 
     /// Returns an in-memory file with the login, in the format of Docker's config file.
-    func file(for registry: String) throws(CommandError) -> InheritedFile {
+    func makeAuthFile(for registry: String) throws(CommandError) -> InheritedFile {
         let entry = JSON.object(["auth": .text(encoded)])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
@@ -49,14 +49,14 @@ extension RegistryLogin {
             (variables["DOCKER_CONFIG"] ?? home + "/.docker") + "/config.json",
         ]
         let given: JSON? = variables["DOCKER_AUTH_CONFIG"].flatMap { JSON(parsing: Array($0.utf8)) }
-        if let entry = given.flatMap({ member(of: $0["auths"], for: name) }),
+        if let entry = given.flatMap({ bestMatchingEntry(in: $0["auths"], for: name) }),
             let login = RegistryLogin(encoded: entry.value["auth"].text)
         {
             return (login, false)
         }
         for case let content? in files.map({ FileBytes.read($0).flatMap(JSON.init(parsing:)) }) {
-            let entry: JSON.Member? = member(of: content["auths"], for: name)
-            if let helper = member(of: content["credHelpers"], for: name),
+            let entry: JSON.Member? = bestMatchingEntry(in: content["auths"], for: name)
+            if let helper = bestMatchingEntry(in: content["credHelpers"], for: name),
                 let login = queryCredentialHelper(helper.value.text, for: helper.key)
             {
                 return (login, true)
@@ -73,16 +73,18 @@ extension RegistryLogin {
 
     /// Returns the entry whose key matches the image most specifically: its registry, in any of Docker's spellings, or a path
     /// below that.
-    private static func member(of entries: JSON, for name: ImageName) -> JSON.Member? {
+    private static func bestMatchingEntry(in entries: JSON, for name: ImageName) -> JSON.Member? {
         guard case .object(let members) = entries else { return nil }
-        func scope(_ key: String) -> String {
+        func normalizedRegistryScope(_ key: String) -> String {
             let parts: [Substring] = key.split(separator: "/")
             let place: String =
                 key.hasPrefix("http") && parts.count > 1 && parts[0].hasSuffix(":") ? String(parts[1]) : key
             return ["index.docker.io", "registry-1.docker.io"].contains(place) ? "docker.io" : place
         }
-        return members.filter { "\(name.registry)/\(name.repository)".isWithin(path: scope($0.key)) }
-            .max { scope($0.key).count < scope($1.key).count }
+        return members.filter {
+            "\(name.registry)/\(name.repository)".isWithin(path: normalizedRegistryScope($0.key))
+        }
+        .max { normalizedRegistryScope($0.key).count < normalizedRegistryScope($1.key).count }
     }
 
     /// Queries one of Docker's credential helpers. A helper that waits for a passphrase is killed after 30 s.

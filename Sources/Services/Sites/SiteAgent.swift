@@ -3,9 +3,9 @@
 // Theory of operation
 //
 //   The site agent derives a `SitePlan` from the current orders, and `SiteController` decides which of its sites to serve. These
-//   sites and the `SiteStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The site agent exchanges
-//   keys and certificates with the other hosts (`SitePeers`), and takes turns with them at obtaining certificates
-//   (`SiteRenewal`). Caddy continues to serve while the site agent is down.
+//   sites and the `SiteRecordStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The site agent exchanges
+//   keys and certificates with the other hosts (`SiteExchangeScheduler`), and takes turns with them at obtaining certificates
+//   (`CertificateRenewalScheduler`). Caddy continues to serve while the site agent is down.
 
 import AgentLogic
 import Glibc
@@ -23,11 +23,11 @@ package final class SiteAgent {
     private let paths: MeshPaths
     private var plan = SitePlan([])
     private var orderFiles: [String] = []
-    private var store: SiteStore
-    private var server: SiteServer
-    private var peers = SitePeers()
-    private var renewal = SiteRenewal()
-    private var host = (name: "", status: SiteStatus.Peer())
+    private var store: SiteRecordStore
+    private var server: CaddySupervisor
+    private var peers = SiteExchangeScheduler()
+    private var renewal = CertificateRenewalScheduler()
+    private var host = (name: "", status: SiteStatus.PeerStatus())
     private var ownChange: [Int] = []
     private var status = SiteStatus()
     private var written: SiteStatus?
@@ -42,8 +42,8 @@ package final class SiteAgent {
 
     package init(_ paths: MeshPaths) throws {
         self.paths = paths
-        store = try SiteStore(paths)
-        server = SiteServer(paths: paths)
+        store = try SiteRecordStore(paths)
+        server = CaddySupervisor(paths: paths)
         changes = SiteChangeWatcher(paths)
     }
 
@@ -55,7 +55,9 @@ package final class SiteAgent {
             changes.watch([store.directory] + OrderScope.allCases.map(paths.ordersDirectory))
             let hasEnded = [peers.reapFinishedExchanges(at: now), renewal.reapFinishedJobs(at: now)].contains(
                 true)
-            let stamps = [orderPaths.flatMap(SiteStore.changeStamp), SiteStore.changeStamp(store.directory)]
+            let stamps = [
+                orderPaths.flatMap(SiteRecordStore.changeStamp), SiteRecordStore.changeStamp(store.directory),
+            ]
             if hasEnded || stamps != seen || now >= nextCheckAt {
                 guard let runner = try RunnerClient(paths) else {
                     throw CommandError("mesh-runner isn't running", fix: "see mesh ps")
@@ -112,7 +114,7 @@ package final class SiteAgent {
     }
 
     private func reconcile(_ runner: RunnerClient, at now: Int) throws {
-        if store.directory != (try SiteStore.directory(paths)) { store = try SiteStore(paths) }
+        if store.directory != (try SiteRecordStore.directory(paths)) { store = try SiteRecordStore(paths) }
         if store.localChangeStamp != ownChange {
             ownChange = store.localChangeStamp
             peers.scheduleExchanges(at: now)

@@ -9,7 +9,9 @@ import SystemIO
 import Workloads
 
 enum SiteAlerts {
-    static func writeAlerts(_ plan: SitePlan, _ store: SiteStore, _ status: SiteStatus, _ paths: MeshPaths) {
+    static func writeAlerts(
+        _ plan: SitePlan, _ store: SiteRecordStore, _ status: SiteStatus, _ paths: MeshPaths
+    ) {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
         var troubles = names.compactMap {
             certificateAlert(of: $0, plan, store, at: WallTime.currentSeconds())
@@ -27,11 +29,13 @@ enum SiteAlerts {
         StoredAlerts.writeConditions(troubles, to: paths.siteTroublesFile, paths)
     }
 
-    private static func certificateAlert(of name: String, _ plan: SitePlan, _ store: SiteStore, at now: Int)
+    private static func certificateAlert(
+        of name: String, _ plan: SitePlan, _ store: SiteRecordStore, at now: Int
+    )
         -> AlertCondition?
     {
         var (end, warning, advice) = (0, SiteReport.warningSeconds, "replace its files, and apply again")
-        switch plan.issuer(of: name) {
+        switch plan.certificateSource(for: name) {
         case .none, .own: return nil
         case .files:
             let text = plan.byName[name]?.lazy.compactMap { $0.site.contents["certificate"] }.first
@@ -42,7 +46,7 @@ enum SiteAlerts {
                 return nil
             }
             guard let held = store[.certificate, order.name] else {
-                return order.failure(in: store).map { _ in
+                return order.lastFailure(in: store).map { _ in
                     AlertCondition(
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }

@@ -24,7 +24,7 @@ extension SitePlan {
         var isWanted = false
         for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
             for work in try hosts.placedWorkloads().works where !work.placement.sites.isEmpty {
-                routes += Route.all(of: work.workload, work.placement, in: hosts.scope)
+                routes += Route.routes(of: work.workload, work.placement, in: hosts.scope)
                 if try !isWanted && (work.shouldRun || hosts.order(of: work.workload)?.isPause == true) {
                     isWanted = true
                 }

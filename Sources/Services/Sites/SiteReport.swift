@@ -45,20 +45,20 @@ package struct SiteReport {
         /// The host that obtained the certificate.
         package var host: String?
 
-        package var address: String { route.address(of: name) }
+        package var address: String { route.url(forName: name) }
     }
 
     static let warningSeconds = 14 * 86_400
 
     private let runner: RunnerClient
     package private(set) var plan: SitePlan
-    private(set) var store: SiteStore
+    private(set) var store: SiteRecordStore
     package private(set) var status: SiteStatus?
 
     package init(_ runner: RunnerClient) throws {
         self.runner = runner
         plan = try SitePlan(runner)
-        store = try SiteStore(runner.paths)
+        store = try SiteRecordStore(runner.paths)
         status = SiteStatus(runner.paths)
     }
 
@@ -92,7 +92,7 @@ package struct SiteReport {
     }
 
     private func certificateState(_ row: inout Row, at now: Int) -> State {
-        switch plan.issuer(of: row.name) {
+        switch plan.certificateSource(for: row.name) {
         case .none: return .served
         case .own:
             if store[.authority] == nil { return status?.orderProblem.map { .failed($0) } ?? .waiting }
@@ -110,13 +110,14 @@ package struct SiteReport {
             let held = store[.certificate, order.name]
             row.end = held?.end
             row.host = held?.host
-            guard order.isNeeded(in: store, at: now) else { return .served }
-            let failure = order.failure(in: store).map { CommandError($0.what, fix: $0.fix) }
+            guard order.needsCertificate(in: store, at: now) else { return .served }
+            let failure = order.lastFailure(in: store).map { CommandError($0.what, fix: $0.fix) }
             let closed =
                 order.site.dns.isEmpty && failure != nil ? status?.blocked["\(order.site.httpPort)/tcp"] : nil
             let isValid = held.map { $0.end > now && $0.source == order.directory } ?? false
             guard let why = closed ?? failure ?? status?.orderProblem else {
-                return isValid && store.attempt(for: order.name)?.isForced != true ? .served : .waiting
+                return isValid && store.lastOrderAttempt(for: order.name)?.isForced != true
+                    ? .served : .waiting
             }
             return isValid
                 ? .endangered(CommandError("cannot renew its certificate: \(why.what)", fix: why.fix))
@@ -132,11 +133,11 @@ package struct SiteReport {
         let orders = Set(rows.map { plan.certificateSubject(of: $0.name) }).compactMap {
             CertificateOrder($0, in: plan)
         }
-        try store.add(
+        try store.addLocalRecords(
             orders.filter {
-                isForced || $0.failure(in: store).map { $0.end <= WallTime.currentSeconds() } == true
+                isForced || $0.lastFailure(in: store).map { $0.end <= WallTime.currentSeconds() } == true
             }.map { order in
-                var request = SiteRecord(.attempt, order.name)
+                var request = SiteCredentialRecord(.attempt, order.name)
                 request.isForced = isForced
                 return request
             })
@@ -145,19 +146,23 @@ package struct SiteReport {
     /// Waits until no chosen row is `waiting` and the other hosts have the certificates, or until `timeout`.
     ///
     /// - Parameter grace: the milliseconds for which a problem is treated as transient.
-    package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
+    package mutating func waitUntilSettled(
+        graceMilliseconds grace: Int, timeoutMilliseconds timeout: Int, for isChosen: (Row) -> Bool
+    ) throws -> [Row] {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var stamps: [[Int]] = []
         while true {
-            let present = OrderScope.allCases.map { SiteStore.changeStamp(runner.paths.ordersDirectory($0)) }
+            let present = OrderScope.allCases.map {
+                SiteRecordStore.changeStamp(runner.paths.ordersDirectory($0))
+            }
             if present != stamps {
                 plan = try SitePlan(runner)
                 stamps = present
             }
-            if store.directory == (try SiteStore.directory(runner.paths)) {
+            if store.directory == (try SiteRecordStore.directory(runner.paths)) {
                 store.reload()
             } else {
-                store = try SiteStore(runner.paths)
+                store = try SiteRecordStore(runner.paths)
             }
             status = SiteStatus(runner.paths)
             let chosen = rows.filter(isChosen)

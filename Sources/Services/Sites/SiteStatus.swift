@@ -6,7 +6,7 @@ import Workloads
 
 package struct SiteStatus: Equatable {
     /// Another host's capabilities and problem, as of the last record exchange with it.
-    struct Peer: Equatable {
+    struct PeerStatus: Equatable {
         var hasKeys = false
         var hasLego = false
         var problem = ""
@@ -39,45 +39,45 @@ package struct SiteStatus: Equatable {
         (problem ?? signingProblem ?? blocked.min { $0.key < $1.key }?.value)?.description ?? ""
     }
 
-    private static func file(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/status.json" }
+    private static func statusFilePath(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/status.json" }
 
     init?(_ paths: MeshPaths) {
         guard
-            let json = (try? FileContent.read(SiteStatus.file(paths), atMost: 1 << 20)).flatMap({
+            let json = (try? FileContent.read(SiteStatus.statusFilePath(paths), atMost: 1 << 20)).flatMap({
                 JSON(parsing: $0)
             })
         else {
             return nil
         }
-        func failure(_ json: JSON) -> CommandError? {
+        func decodeError(_ json: JSON) -> CommandError? {
             json["what"].text.map { CommandError($0, fix: json["fix"].text ?? "") }
         }
         ownPlan = json["own_plan"].text ?? ""
         domainPlan = json["domain_plan"].text ?? ""
         store = json["store"].text ?? ""
         isShared = json["shared"].bool == true
-        (problem, orderProblem) = (failure(json["problem"]), failure(json["order_problem"]))
-        signingProblem = failure(json["signing_problem"])
-        for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = failure(entry) }
-        for entry in json["refused"].list { refused[entry["of"].text ?? ""] = failure(entry) }
-        for entry in json["others"].list { others[entry["of"].text ?? ""] = failure(entry) }
+        (problem, orderProblem) = (decodeError(json["problem"]), decodeError(json["order_problem"]))
+        signingProblem = decodeError(json["signing_problem"])
+        for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = decodeError(entry) }
+        for entry in json["refused"].list { refused[entry["of"].text ?? ""] = decodeError(entry) }
+        for entry in json["others"].list { others[entry["of"].text ?? ""] = decodeError(entry) }
     }
 
     func write(_ paths: MeshPaths) throws {
-        func json(_ failure: CommandError?) -> JSON {
+        func encodeError(_ failure: CommandError?) -> JSON {
             failure.map { .object(["what": .text($0.what), "fix": .text($0.fix)]) } ?? .null
         }
-        func list(_ all: [String: CommandError]) -> JSON {
-            .list(all.map { json($1).addingMembers(["of": .text($0)]) })
+        func encodeErrorList(_ all: [String: CommandError]) -> JSON {
+            .list(all.map { encodeError($1).addingMembers(["of": .text($0)]) })
         }
         let whole = JSON.object([
             "own_plan": .text(ownPlan), "domain_plan": .text(domainPlan), "store": .text(store),
             "shared": .bool(isShared),
-            "problem": json(problem), "order_problem": json(orderProblem),
-            "signing_problem": json(signingProblem), "blocked": list(blocked),
-            "refused": list(refused), "others": list(others),
+            "problem": encodeError(problem), "order_problem": encodeError(orderProblem),
+            "signing_problem": encodeError(signingProblem), "blocked": encodeErrorList(blocked),
+            "refused": encodeErrorList(refused), "others": encodeErrorList(others),
         ])
         try PrivateDirectory.make(paths.sitesDirectory, in: paths)
-        try KeyFiles.replace(SiteStatus.file(paths), Array(whole.description.utf8))
+        try KeyFiles.replace(SiteStatus.statusFilePath(paths), Array(whole.description.utf8))
     }
 }

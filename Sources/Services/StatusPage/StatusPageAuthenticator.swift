@@ -41,7 +41,7 @@ package struct StatusPageAuthenticator {
 
     /// Returns a response that grants access if `text` is the current one-time login token, and replaces that token. Returns nil
     /// otherwise.
-    func redeem(_ text: String) -> HTTPResponse? {
+    func redeemLoginToken(_ text: String) -> HTTPResponse? {
         guard let next = try? StatusPageAuthenticator.makeSecret() else { return nil }
         let isRight = word.update { word in
             guard isEqualInConstantTime(word, Array(text.utf8)) else { return false }

@@ -39,20 +39,21 @@ package struct StatusPageRouter {
             // Don't let a prefetch use up the login token, because a browser prefetches while the URL is typed and may discard
             // the response.
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
-            return (isVisit && request.path.count == 1 ? access.redeem(first) : nil)
+            return (isVisit && request.path.count == 1 ? access.redeemLoginToken(first) : nil)
                 ?? StatusPageRouter.refusal
         }
         guard request.isReadOnlyMethod else { return .text(.notAllowed, "the page is read-only; use GET") }
-        func file(_ type: String, _ text: String) -> HTTPResponse {
+        func staticFileResponse(_ type: String, _ text: String) -> HTTPResponse {
             HTTPResponse(type: "text/\(type); charset=utf-8", body: Array(text.utf8))
         }
         switch Array(request.path.dropFirst()) {
-        case []: return file("html", PageFiles.markup)
-        case ["page.css"]: return file("css", PageFiles.style)
-        case ["page.js"]: return file("javascript", PageFiles.dataScript + PageFiles.viewScript)
+        case []: return staticFileResponse("html", StatusPageAssets.markup)
+        case ["page.css"]: return staticFileResponse("css", StatusPageAssets.style)
+        case ["page.js"]:
+            return staticFileResponse("javascript", StatusPageAssets.dataScript + StatusPageAssets.viewScript)
         case let parts:
             guard access.mayReadData(request) else { return StatusPageRouter.refusal }
-            guard parts.count == 1, let report = PageReport(parts[0], about: request.query["name"])
+            guard parts.count == 1, let report = StatusPageReport(parts[0], about: request.query["name"])
             else {
                 return .text(.notFound, "the page has no such data")
             }
@@ -60,19 +61,19 @@ package struct StatusPageRouter {
         }
     }
 
-    private func response(with report: PageReport, named name: String) -> HTTPResponse {
+    private func response(with report: StatusPageReport, named name: String) -> HTTPResponse {
         let body: [UInt8]? = ForkedWork.runInChildProcess(seconds: StatusPageRouter.timeoutSeconds) { _ in
-            StatusPageRouter.body(report.commandOutput(directories))
+            StatusPageRouter.responseBody(report.commandOutput(directories))
         }
         let late: String =
             "mesh \(name) timed out after \(StatusPageRouter.timeoutSeconds) s; run it on the host"
         return HTTPResponse(
             type: "text/plain; charset=utf-8",
-            body: body ?? StatusPageRouter.body(CommandOutput(text: "", warning: late)))
+            body: body ?? StatusPageRouter.responseBody(CommandOutput(text: "", warning: late)))
     }
 
     /// Returns the response body: a JSON line with the host, the time and any warnings, followed by the unchanged report.
-    private static func body(_ answer: CommandOutput) -> [UInt8] {
+    private static func responseBody(_ answer: CommandOutput) -> [UInt8] {
         let facts: JSON = .object([
             "host": .text(WorkloadName.dnsLabel(fromHostName: ownHostName())),
             "now": .number(WallTime.currentSeconds()),

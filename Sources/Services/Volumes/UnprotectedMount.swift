@@ -25,7 +25,7 @@ package enum UnprotectedMount: Hashable {
                 return .bind(path: path)
             }
             let targets: [String] =
-                ImageStore(paths: paths).declaredTargets(of: image.name, spec.images) ?? []
+                ImageStore(paths: paths).volumeTargets(ofImage: image.name, spec.images) ?? []
             return binds
                 + targets.filter { target in
                     !stated.contains(target) && !image.volumes.contains { $0.target == target }
@@ -62,7 +62,7 @@ extension HostLossReport {
 
 extension ImageStore {
     /// Returns the paths of an image's `VOLUME` instructions, or nil if this host doesn't have the image.
-    package func declaredTargets(of name: String, _ digests: ImageDigests) -> [String]? {
+    package func volumeTargets(ofImage name: String, _ digests: ImageDigests) -> [String]? {
         let stored = (try? ImageName(parsing: name)).flatMap { name in
             digests[name].flatMap { image(name, digest: $0) } ?? image(name)
         }

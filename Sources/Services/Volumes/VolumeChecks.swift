@@ -15,13 +15,15 @@ package enum VolumeChecks {
         return setAsideVolumeFindings(hostStatuses, paths) + blockedVolumeFindings(paths)
             + pausedServiceFindings(paths) + homeHostFindings(paths)
             + returnedHostFindings(paths)
-            + MovedBinds.unusedDirectoryMessages(of: nil, paths).map { .note("volumes", $0, fix: "") }
+            + MovedBindMountReport.unusedDirectoryMessages(of: nil, paths).map {
+                .note("volumes", $0, fix: "")
+            }
             + protectionFindings(paths)
     }
 
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
     package static func protectionFindings(_ paths: MeshPaths) -> [Finding] {
-        let hosts: [ViewedHost] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
+        let hosts: [HostStatusAndLiveness] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
         let own = ImageServerWorkload.localHostName(paths)
         return ((try? VolumeGroup.localAndDomainGroups(paths)) ?? []).flatMap { group -> [Finding] in
             func recordAtHome(of volume: String) -> VolumeRecord? {
@@ -45,7 +47,9 @@ package enum VolumeChecks {
             $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
         }
-        return VolumeSplit.all(in: works).map { .bad("volumes", $0.error.what, fix: $0.error.fix) }
+        return VolumeHomeConflict.conflicts(in: works).map {
+            .bad("volumes", $0.error.what, fix: $0.error.fix)
+        }
             + homeless.map {
                 .bad(
                     "volumes",
@@ -101,7 +105,9 @@ package enum VolumeChecks {
     }
 
     private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
-        let failures = OrphanedLayerCleanup.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
+        let failures = OrphanedLayerCleanup.cleanUpOrphanedLayers(paths).map {
+            Finding.bad("volumes", $0.what, fix: $0.fix)
+        }
         let own: String? = ImageServerWorkload.localHostName(paths)
         func isVersion(_ title: String) -> Bool {
             title.contains("@") && !title.hasSuffix(ManagedVolume.editedFilesSuffix)
@@ -116,7 +122,9 @@ package enum VolumeChecks {
             (ManagedVolume.all(in: paths).map(\.qualifiedName)
             + hosts.filter { $0.host != own }.flatMap(\.volumes))
             .sorted().compactMap { title in
-                ManagedVolume.advice(onAside: title).map { .note("volumes", "\(title) \($0)", fix: "") }
+                ManagedVolume.laterWritesAdvice(forVersion: title).map {
+                    .note("volumes", "\(title) \($0)", fix: "")
+                }
             }
         let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
         return failures + later + [
@@ -136,10 +144,12 @@ package enum VolumeChecks {
         return [report.isReady ? .ok("takeover", text) : .bad("takeover", text, fix: report.fix)]
     }
 
-    private static func copiesFinding(_ group: VolumeGroup, _ hosts: [ViewedHost], _ trouble: String)
+    private static func copiesFinding(
+        _ group: VolumeGroup, _ hosts: [HostStatusAndLiveness], _ trouble: String
+    )
         -> Finding
     {
-        let held: [(host: ViewedHost, record: VolumeRecord)] = hosts.flatMap { host in
+        let held: [(host: HostStatusAndLiveness, record: VolumeRecord)] = hosts.flatMap { host in
             host.hostStatus.details.volumeCopies(containing: group.volumes).map { (host, $0) }
         }
         let ages: [String] = held.map {
@@ -177,16 +187,16 @@ package enum VolumeChecks {
         -> Finding
     {
         let settings = group.backups.first ?? BackupSettings()
-        let state = (record(group.volumes[0])?.backups ?? .init()).matching(for: settings)
-        func ago(_ time: UInt64) -> String {
+        let state = (record(group.volumes[0])?.backups ?? .init()).resetUnlessMatching(settings)
+        func ageText(_ time: UInt64) -> String {
             time == 0
                 ? "never"
                 : HumanReadable.duration(seconds: max(0, WallTime.currentSeconds() - Int(time))) + " ago"
         }
         let text =
-            "\(group.title): backed up \(ago(state.time)), restore tested \(ago(state.trialTime))"
-            + (RestoreCheck.all(of: group, paths).isEmpty
-                ? ", startup not tested" : ", startup tested \(ago(state.startTime))")
+            "\(group.title): backed up \(ageText(state.time)), restore tested \(ageText(state.trialTime))"
+            + (RestoreCheck.checks(for: group, paths).isEmpty
+                ? ", startup not tested" : ", startup tested \(ageText(state.startTime))")
         // Check for a missing repository now, because the next backup may be a day away. Check this first, because a backup whose
         // disk vanished midway has recorded a misleading cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),

@@ -29,8 +29,8 @@ import Workloads
 
         var list = PlacedWorkloadList()
         (list.host, list.works) = (world.hosts[0].placer.hostStatus.host, [work])
-        let hosts = world.hosts.map { ViewedHost(hostStatus: $0.placer.hostStatus, isAlive: true) }
-        let view = VolumeView(list, hosts: hosts, seen: [:], now: 0)
+        let hosts = world.hosts.map { HostStatusAndLiveness(hostStatus: $0.placer.hostStatus, isAlive: true) }
+        let view = DomainVolumeView(list, hosts: hosts, seen: [:], now: 0)
         let forecast = LossForecast(losing: hosts[0].hostStatus, [], view).lines.map(\.outcome)
         world.crash(0)
         world.run(for: .seconds(20))
@@ -49,7 +49,7 @@ import Workloads
         var made = BackupSettings()
         (made.repository, made.password) = ("/mnt/backups", "one")
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
-        record.backups = record.backups.matching(for: made)
+        record.backups = record.backups.resetUnlessMatching(made)
         record.backups.time = 970
         func outcomes(_ change: (inout BackupSettings) -> Void) -> [LossForecast.Outcome] {
             var spec = WorkloadSpec(workload: name(0), configuration: [], source: "", directory: "/")
@@ -58,9 +58,9 @@ import Workloads
             var statuses = ["a", "b"].map { HostStatus(host: $0, begun: 1) }
             statuses[0].volumes.formUnion(spec.volumes)
             statuses[0].details.volumeRecords = [record]
-            let hosts = statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }
+            let hosts = statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
             let group = VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])
-            let view = VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+            let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
             return LossForecast(losing: statuses[0], [group], view).lines.map(\.outcome)
         }
         #expect(outcomes { $0.keep = 3 } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
@@ -96,9 +96,10 @@ import Workloads
             list.works.append(work)
         }
         let begin = ContinuousClock.now
-        let view = VolumeView(
-            list, hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }, seen: [:], now: 1_000)
-        let groups = VolumeGroup.all(of: members)
+        let view = DomainVolumeView(
+            list, hosts: statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }, seen: [:],
+            now: 1_000)
+        let groups = VolumeGroup.groups(of: members)
         let forecasts = statuses.map { LossForecast(losing: $0, groups, view) }
         print("FORECAST: 20 hosts and 500 workloads in \(ContinuousClock.now - begin)")
         for (index, forecast) in forecasts.enumerated() {

@@ -92,7 +92,8 @@ import Workloads
                 SitePlan($0.map { .init(workload: name, scope: .host, site: $0) })
             }
             #expect(
-                controller.noteLoaded(plans[0]).isEmpty && controller.noteLoaded(plans[1]).isEmpty != isCut,
+                controller.recordLoadedPlan(plans[0]).isEmpty
+                    && controller.recordLoadedPlan(plans[1]).isEmpty != isCut,
                 "\(before) \(after)")
         }
     }

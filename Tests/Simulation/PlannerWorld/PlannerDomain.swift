@@ -103,11 +103,11 @@ struct PlannerDomain: Equatable {
     func facts(on manager: String) -> DomainFacts {
         var list = PlacedWorkloadList()
         (list.host, list.isHeard, list.works) = (manager, true, works)
-        let hosts: [ViewedHost] = (scope == .host ? ["a"] : PlannerDomain.hosts).map {
-            ViewedHost(hostStatus: status(of: $0), isAlive: true)
+        let hosts: [HostStatusAndLiveness] = (scope == .host ? ["a"] : PlannerDomain.hosts).map {
+            HostStatusAndLiveness(hostStatus: status(of: $0), isAlive: true)
         }
         let known = ScopeFacts(
-            scope, VolumeView(list, hosts: hosts, seen: [:], now: 1),
+            scope, DomainVolumeView(list, hosts: hosts, seen: [:], now: 1),
             orders: orders.filter { $0.value.spec != nil })
         var facts = DomainFacts(
             own: scope == .host ? known : .empty(on: manager), domain: scope == .host ? nil : known,

@@ -1,4 +1,4 @@
-// Sites and published ports of several projects, whose orders spread by the domain's store. Follows `SiteAgent`, `SiteServer` and
+// Sites and published ports of several projects, whose orders spread by the domain's store. Follows `SiteAgent`, `CaddySupervisor` and
 // `GatewayReconciler.reconcile`. The server refuses a config that has a site with the user `bad`.
 
 import AgentLogic
@@ -55,18 +55,21 @@ struct SiteWorld {
         let specs: [WorkloadSpec] = specs(on: host)
         front.gateway = GatewayConfigBuilder.gatewayConfiguration(
             for: specs, sites: specs.map(\.placement), current: front.gateway)
-        var plan = SitePlan(specs.flatMap { SitePlan.Route.all(of: $0.workload, $0.placement, in: .domain) })
+        var plan = SitePlan(
+            specs.flatMap { SitePlan.Route.routes(of: $0.workload, $0.placement, in: .domain) })
         plan.isWanted = true
         func refusal(_ plan: SitePlan) -> String? {
             plan.routes.contains { $0.site.passwords.contains("bad:x") } ? "a bad user" : nil
         }
         let admitted: SitePlan = front.controller.removingRejectedRoutes(plan, refusal: refusal)
         front.ports =
-            SiteController.ports(of: admitted, held: front.ports, gateway: front.gateway?.publish ?? []) {
+            SiteController.partitionPorts(
+                of: admitted, alreadyOpen: front.ports, gateway: front.gateway?.publish ?? []
+            ) {
                 _ in nil
             }.open
         guard refusal(admitted) == nil else { return }
         front.served = admitted
-        front.cut += front.controller.noteLoaded(admitted).map(\.target)
+        front.cut += front.controller.recordLoadedPlan(admitted).map(\.target)
     }
 }

@@ -56,13 +56,13 @@ extension Samples {
         try add(
             "index-root", [IndexRoot(volumes: ["data": 1], nodes: 2, bytes: 3, controlFiles: 4, groups: page)]
         )
-        let batches = bareAndFull(LogBatch(outcome: .partial)) {
-            $0.start = LogPosition(identity: [1], page: 8_192, snapshotTime: 2)
+        let batches = bareAndFull(PostgresLogBatch(outcome: .partial)) {
+            $0.start = PostgresLogPosition(identity: [1], page: 8_192, snapshotTime: 2)
             $0.time = 3
             $0.pages = [filled(0, 8_192)]
         }
         try add("log-batch", batches)
-        let records = bareAndFull(SiteRecord(.certificate, "shop.example")) {
+        let records = bareAndFull(SiteCredentialRecord(.certificate, "shop.example")) {
             $0.rank = 1
             $0.host = "a"
             $0.time = 2
@@ -76,13 +76,13 @@ extension Samples {
             $0.fix = "fix"
             $0.isForced = true
         }
-        let exchanges: [SiteExchange.Message] = [
+        let exchanges: [SiteRecordExchange.Message] = [
             .init(),
             .init(ranks: ["r": 1], records: records, awaited: "shop.example", hasLego: true, problem: "none"),
         ]
         try add(
             "site-exchange", exchanges, by: \.records, write: { $0.encoded() },
-            read: { SiteExchange.Message($0) })
+            read: { SiteRecordExchange.Message($0) })
     }
 }
 
@@ -90,4 +90,4 @@ extension HostMessage: CanonicalFormat {}
 extension SnapshotIndex: CanonicalFormat {}
 extension IndexPage: CanonicalFormat {}
 extension IndexRoot: CanonicalFormat {}
-extension LogBatch: CanonicalFormat {}
+extension PostgresLogBatch: CanonicalFormat {}

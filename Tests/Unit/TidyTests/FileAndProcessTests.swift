@@ -27,9 +27,9 @@ struct FileAndProcessTests {
                 "LaunchAsUser": "a directory below /run, which no disk holds",
                 "TrustDomainStorage": "a directory of keys, whose sync must not be passed over",
 
-                "SiteServer": "moves a file into Caddy's directory, where nothing may be opened",
-                "DomainImages": "a download, which goes on in its draft after an interruption",
-                "TreeLinks": "hard links, in a tree that is synced as a whole",
+                "CaddySupervisor": "moves a file into Caddy's directory, where nothing may be opened",
+                "PeerImageFetcher": "a download, which goes on in its draft after an interruption",
+                "ImageTreeDeduplicator": "hard links, in a tree that is synced as a whole",
             ])
     }
 
@@ -42,7 +42,7 @@ struct FileAndProcessTests {
                 "SnapshotUnpacking": "a step of a script that runs with those ids",
                 "ArchiveRestore": "steps of a script that runs with those ids",
                 "OrphanedLayerCleanup": "steps of a script that runs with those ids",
-                "OriginDirectory": "a step of a script that runs with those ids",
+                "BindMountOriginDirectory": "a step of a script that runs with those ids",
                 "DockerVolumes": "a step of a script that runs with those ids",
             ])
     }

@@ -15,7 +15,7 @@ struct BackupRulesTests {
     private func repository(_ history: (UInt64, UInt64)...) -> BackupRules {
         var backups: [BackupRules.Backup] = []
         for (id, epoch) in history {
-            let tags = BackupRules(backups).tags(of: ["p/data"], lineages(id, epoch))
+            let tags = BackupRules(backups).newBackupTags(for: ["p/data"], lineages(id, epoch))
             backups.append(.init(id: "\(backups.count)", seconds: backups.count, tags: tags))
         }
         return BackupRules(backups)
@@ -53,21 +53,22 @@ struct BackupRulesTests {
     @Test("a former home's later backups neither count as the newest, nor push its successor's out")
     func formerHome() {
         let rules = repository((7, 1), (7, 2), (7, 1), (7, 1))
-        #expect(rules.newest(of: "p/data")?.id == "1" && rules.last(of: "p/data")?.id == "3")
+        #expect(
+            rules.newestDataBackup(of: "p/data")?.id == "1" && rules.lastMadeBackup(of: "p/data")?.id == "3")
         #expect(expired(rules, 7, 1) == ["0", "2"] && expired(rules, 7, 2) == ["0", "2", "3"])
     }
 
     @Test("data of a new domain is the newest despite its low epoch, and spares the former backups")
     func otherID() {
         let rules = repository((7, 5), (8, 0), (8, 0), (7, 5))
-        #expect(rules.newest(of: "p/data")?.id == "2" && expired(rules, 8, 0) == ["1"])
+        #expect(rules.newestDataBackup(of: "p/data")?.id == "2" && expired(rules, 8, 0) == ["1"])
     }
 
     @Test("backups of 0.2.0 go on in the tagged ones")
     func untagged() {
-        #expect(repository((0, 0), (0, 0)).newest(of: "p/data")?.id == "1")
+        #expect(repository((0, 0), (0, 0)).newestDataBackup(of: "p/data")?.id == "1")
         let rules = repository((0, 0), (7, 1), (0, 0))
-        #expect(rules.newest(of: "p/data")?.id == "2" && expired(rules, 7, 1) == ["0", "1"])
+        #expect(rules.newestDataBackup(of: "p/data")?.id == "2" && expired(rules, 7, 1) == ["0", "1"])
         #expect(expired(repository((0, 0), (7, 1), (8, 2)), 8, 2) == [])
     }
 
@@ -79,7 +80,7 @@ struct BackupRulesTests {
         ]
         let rules = BackupRules(tags.enumerated().map { .init(id: "\($0)", seconds: $0, tags: $1) })
         #expect(expired(rules, 7, 1) == ["1"])
-        #expect(rules.tags(of: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3:1"])
+        #expect(rules.newBackupTags(for: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3:1"])
     }
 
     @Test(
@@ -87,9 +88,11 @@ struct BackupRulesTests {
     func fromTheFuture() {
         let ahead = BackupRules.Backup(
             id: "ahead", seconds: 9_000_000, tags: ["p/data", "lineage=data:7:1:1:1"])
-        let tags = BackupRules([ahead]).tags(of: ["p/data"], lineages(7, 1))
+        let tags = BackupRules([ahead]).newBackupTags(for: ["p/data"], lineages(7, 1))
         let rules = BackupRules([.init(id: "right", seconds: 1_000, tags: tags), ahead])
-        #expect(rules.newest(of: "p/data")?.id == "right" && rules.last(of: "p/data")?.id == "right")
+        #expect(
+            rules.newestDataBackup(of: "p/data")?.id == "right"
+                && rules.lastMadeBackup(of: "p/data")?.id == "right")
         #expect(expired(rules, 7, 1) == ["ahead"])
 
         func isOwed(made: UInt64, found: UInt64) -> Bool {
@@ -104,6 +107,6 @@ struct BackupRulesTests {
 
     @Test("data that comes back after an accept is the newest again")
     func formerID() {
-        #expect(repository((7, 1), (8, 2), (7, 3), (8, 2)).newest(of: "p/data")?.id == "2")
+        #expect(repository((7, 1), (8, 2), (7, 3), (8, 2)).newestDataBackup(of: "p/data")?.id == "2")
     }
 }

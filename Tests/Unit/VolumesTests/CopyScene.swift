@@ -87,8 +87,8 @@ final class CopyScene {
     /// Takes a snapshot.
     func sender() throws -> SnapshotSender {
         let scan = SnapshotScan(into: snapshot, of: roots)
-        _ = try scan.run(.init())
-        try scan.save()
+        _ = try scan.runPass(.init())
+        try scan.saveSnapshot()
         let sender = try SnapshotSender(own, isDraft: false, readLive: nil)
         offered = sender.digest
         return sender
@@ -97,9 +97,9 @@ final class CopyScene {
     /// Hashes the volume, and copies nothing.
     func liveSender(isDraft: Bool) throws -> SnapshotSender {
         let scan = SnapshotScan(into: live.directory, of: roots, .init(keepsContent: false))
-        _ = try scan.run(.init())
-        try scan.save()
-        let sender = try SnapshotSender(live, isDraft: isDraft, readLive: scan.read)
+        _ = try scan.runPass(.init())
+        try scan.saveSnapshot()
+        let sender = try SnapshotSender(live, isDraft: isDraft, readLive: scan.readBlocks)
         offered = sender.digest
         return sender
     }
@@ -150,10 +150,11 @@ final class CopyScene {
     }
 
     func copied() throws -> [String: Data?] {
-        let files = try SnapshotStore.index(copy + "/index").entries.dropFirst().map { entry in
+        let files = try SnapshotStore.readIndex(at: copy + "/index").entries.dropFirst().map { entry in
             (
                 String(decoding: entry.name, as: UTF8.self),
-                FileManager.default.contents(atPath: SnapshotStore.file(entry.node, in: copy))
+                FileManager.default.contents(
+                    atPath: SnapshotStore.contentFilePath(ofNode: entry.node, in: copy))
             )
         }
         return Dictionary(uniqueKeysWithValues: files)

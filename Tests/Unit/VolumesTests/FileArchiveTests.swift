@@ -26,7 +26,7 @@ struct FileArchiveTests {
     @Test("a written tree packs to the same bytes, whatever its times and write permissions are")
     func roundTrip() throws {
         try withDirectory { top in
-            try FileArchive.write(entries, into: top)
+            try FileArchive.extract(entries, into: top)
             chmod(top + "/a/ü x", 0o666)
             try "A=1".write(
                 toFile: "\(top)/\(FileArchive.exportedVariablesName)", atomically: false, encoding: .utf8)
@@ -62,7 +62,7 @@ struct FileArchiveTests {
             try withDirectory { top in
                 let link = FileArchive.Entry(
                     path: "out", kind: .link, mode: 0o755, content: Array(outside.utf8))
-                try FileArchive.write(
+                try FileArchive.extract(
                     [
                         link, .init(path: "out/file", kind: .file, mode: 0o644),
                         .init(path: "out/link", kind: .link, mode: 0, content: [97]),
@@ -83,6 +83,6 @@ struct FileArchiveTests {
         )
         try Mutations.check(
             "file-archive", of: [property],
-            from: [FileArchive(entries, source: FileArchive.Source()).encoded()])
+            from: [FileArchive(entries, source: FileArchive.ApplyMetadata()).encoded()])
     }
 }

@@ -23,19 +23,20 @@ final class FileEditsTests {
             "mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; (cd user; \(both)); cp -a user home"
         )
         let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
         try shell("(cd user; \(user)); (cd home; \(home))")
-        var edits = FileEdits(from: listing, to: try #require(FileState.all(in: top + "/user", known: [:])))
+        var edits = FileEdits(
+            from: listing, to: try #require(FileState.scanTree(in: top + "/user", known: [:])))
         for (index, edit) in edits.edits.enumerated() {
             guard let place = FileLocation(root: top + "/user")?.descendant(edit.path) else { continue }
-            edits.edits[index].content = edit.after?.content(place.name, in: place.parent) ?? []
+            edits.edits[index].content = edit.after?.readContent(place.name, in: place.parent) ?? []
         }
         edits.isTrial = false
         return edits
     }
 
     private func review(_ edits: FileEdits) throws -> EditReview {
-        try EditWriter.apply(edits, to: top + "/home", aside: top + "/aside/now")
+        try EditWriter.apply(edits, to: top + "/home", setAsideDirectory: top + "/aside/now")
     }
 
     private func conflicts(_ edits: FileEdits) throws -> [String] { try review(edits).conflicts }
@@ -86,9 +87,10 @@ final class FileEditsTests {
     func singleFile() throws {
         try shell("echo 1 >user; cp -a user home; ln home mounted")
         let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
         try shell("echo 22 >user")
-        var edits = FileEdits(from: listing, to: try #require(FileState.all(in: top + "/user", known: [:])))
+        var edits = FileEdits(
+            from: listing, to: try #require(FileState.scanTree(in: top + "/user", known: [:])))
         (edits.edits[0].content, edits.isTrial) = (Array("22\n".utf8), false)
         #expect(try !review(edits).isBlocked)
         try shell("grep -qx 22 mounted; grep -qx 1 aside/now")
@@ -171,9 +173,9 @@ final class FileEditsTests {
     @Test("an edit that keeps a file's size and time is found")
     func fixedTime() throws {
         try shell("mkdir user; echo 1 >user/a; touch -d @1 user/a")
-        let known = try #require(FileState.all(in: top + "/user", known: [:]))
+        let known = try #require(FileState.scanTree(in: top + "/user", known: [:]))
         try shell("echo 2 >user/a; touch -d @1 user/a")
-        let current = try #require(FileState.all(in: top + "/user", known: known))
+        let current = try #require(FileState.scanTree(in: top + "/user", known: known))
         let edits = FileEdits(from: FileListing(directory: "", usedAt: 0, entries: known), to: current)
         #expect(edits.edits.map(\.path) == ["a"])
     }
@@ -188,9 +190,9 @@ final class FileEditsTests {
     func manyFiles() throws {
         try shell("mkdir -p user/modules; cd user/modules; seq 20000 | xargs touch")
         let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.all(in: top + "/user", known: [:]))
+            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
         try shell("echo 2 >user/modules/77")
-        let current = try #require(FileState.all(in: top + "/user", known: listing.entries ?? [:]))
+        let current = try #require(FileState.scanTree(in: top + "/user", known: listing.entries ?? [:]))
         let stored = try FileListing(canonical: listing.encoded())
         #expect(FileEdits(from: stored, to: current).edits.map(\.path) == ["modules/77"])
     }
@@ -210,7 +212,7 @@ final class FileEditsTests {
         )
         let edits = try edits(user: "echo 2 >a")
         let listing = FileListing(
-            directory: "/a", usedAt: 1, entries: FileState.all(in: top + "/user", known: [:]))
+            directory: "/a", usedAt: 1, entries: FileState.scanTree(in: top + "/user", known: [:]))
         try Mutations.check("file-edits", of: [property], from: [edits.encoded(), listing.encoded()])
     }
 }

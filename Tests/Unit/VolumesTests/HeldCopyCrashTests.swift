@@ -17,8 +17,8 @@ struct HeldCopyCrashTests {
         try StoredVolumeCopy(of: record.volumes, scene.paths).stageRecord(record, sender.digest)
         if isCommitted { try scene.transfer(sender.send) }
 
-        #expect(StoredVolumeCopy.isUnfinished(record, scene.paths))
+        #expect(StoredVolumeCopy.hasUnfinishedTransfer(record, scene.paths))
         #expect(try StoredVolumeCopy(of: record.volumes, scene.paths).record == (isCommitted ? record : nil))
-        #expect(!StoredVolumeCopy.isUnfinished(record, scene.paths))
+        #expect(!StoredVolumeCopy.hasUnfinishedTransfer(record, scene.paths))
     }
 }

@@ -67,14 +67,14 @@ struct HeldCopyTests {
         #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
         let record = VolumeRecord(volumes: ["shop/data"], epoch: 0)
         let later = WallTime.currentSeconds() + 3_601
-        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths).isEmpty)
-        #expect(StoredVolumeCopy.abandonedDirectories(besides: [record], scene.paths, at: later).isEmpty)
-        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [scene.copy])
+        #expect(StoredVolumeCopy.abandonedDirectories(excluding: [], scene.paths).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(excluding: [record], scene.paths, at: later).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(excluding: [], scene.paths, at: later) == [scene.copy])
 
         let taken = SnapshotStore.directory(.taken, of: record.volumes, in: scene.paths)
         try #require(DurableFileOperations.rename(scene.copy, to: taken))
-        #expect(StoredVolumeCopy.abandonedDirectories(besides: [record], scene.paths, at: later).isEmpty)
-        #expect(StoredVolumeCopy.abandonedDirectories(besides: [], scene.paths, at: later) == [taken])
+        #expect(StoredVolumeCopy.abandonedDirectories(excluding: [record], scene.paths, at: later).isEmpty)
+        #expect(StoredVolumeCopy.abandonedDirectories(excluding: [], scene.paths, at: later) == [taken])
     }
 
     @Test("an update that is on the disk is finished after a crash")
@@ -84,8 +84,8 @@ struct HeldCopyTests {
         try scene.send()
         try scene.write("table", blocks: [1, 3, 4])
         // The file can't be opened while the journal is replayed.
-        let file = SnapshotStore.file(
-            try SnapshotStore.index(scene.copy + "/index").entries[1].node, in: scene.copy)
+        let file = SnapshotStore.contentFilePath(
+            ofNode: try SnapshotStore.readIndex(at: scene.copy + "/index").entries[1].node, in: scene.copy)
         #expect(rename(file, scene.top + "/away") == 0)
         #expect(throws: CommandError.self) { try scene.send() }
         #expect(rename(scene.top + "/away", file) == 0)
@@ -121,13 +121,16 @@ struct HeldCopyTests {
     @Test("progress is told after two seconds, then more rarely, and at least each minute")
     func progress() {
         var progress = TransferProgress("sent to b", at: 0)
-        #expect(progress.add(1, at: 1_999) == nil)
-        #expect(progress.add(2, at: 2_000) == "mesh: \(HumanReadable.bytes(3)) sent to b\n")
+        #expect(progress.recordTransferredBytes(1, at: 1_999) == nil)
+        #expect(
+            progress.recordTransferredBytes(2, at: 2_000) == "mesh: \(HumanReadable.bytes(3)) sent to b\n")
         progress.expected = 9
         #expect(
-            progress.add(1, at: 100_000)
+            progress.recordTransferredBytes(1, at: 100_000)
                 == "mesh: \(HumanReadable.bytes(4)) of \(HumanReadable.bytes(9)) sent to b\n")
-        let told = [119_999, 120_000, 1_000_000, 1_059_999, 1_060_000].map { progress.add(0, at: $0) != nil }
+        let told = [119_999, 120_000, 1_000_000, 1_059_999, 1_060_000].map {
+            progress.recordTransferredBytes(0, at: $0) != nil
+        }
         #expect(told == [false, true, true, false, true])
     }
 
@@ -174,10 +177,10 @@ struct HeldCopyTests {
         let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2])
         try scene.send()
-        let old = try SnapshotStore.index(scene.copy + "/index")
+        let old = try SnapshotStore.readIndex(at: scene.copy + "/index")
         try scene.write("table", blocks: [1, 3])
         _ = try scene.sender()
-        let new = try SnapshotStore.index(scene.snapshot + "/index")
+        let new = try SnapshotStore.readIndex(at: scene.snapshot + "/index")
         try FileManager.default.removeItem(atPath: scene.copy + "/pages")
         try FileBytes.overwrite(scene.copy + "/index", with: old.encoded())
         #expect(try scene.copied().keys.sorted() == ["table"])
@@ -198,19 +201,20 @@ struct HeldCopyTests {
             try scene.write("table", blocks: blocks)
             _ = try scene.sender()
             let directory = scene.snapshot
-            let index = try SnapshotStore.index(directory + "/index")
+            let index = try SnapshotStore.readIndex(at: directory + "/index")
             let sent = try scene.transfer(digest: [1]) { _, link in
-                _ = try link.answer()
+                _ = try link.awaitResponse()
                 try link.send(index.encoded())
-                guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
+                guard case .blocks(let files) = try link.awaitResponse() else { throw HostMessage.unexpected }
                 for file in files {
-                    let content = try SnapshotFile(SnapshotStore.file(file[0], in: directory), O_RDONLY)
+                    let content = try SnapshotFile(
+                        SnapshotStore.contentFilePath(ofNode: file[0], in: directory), O_RDONLY)
                     for block in file.dropFirst() {
                         let size = SnapshotIndex.blockBytes
                         try link.send(try content.read(size, at: Int(block) * size))
                     }
                 }
-                guard try link.answer() == .done else { throw HostMessage.unexpected }
+                guard try link.awaitResponse() == .done else { throw HostMessage.unexpected }
             }
             #expect(try sent == count && scene.copied() == scene.original())
         }

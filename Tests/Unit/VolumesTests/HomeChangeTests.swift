@@ -55,7 +55,7 @@ struct HomeChangeTests {
             let group = VolumeGroup(members: [
                 .init(spec: try spec(home: "a", epoch: epoch), isStopped: true, turn: 0)
             ])
-            #expect(VolumeController.formerVolumes(of: group, local) == former)
+            #expect(VolumeController.volumesFromEarlierEpoch(of: group, local) == former)
         }
     }
 
@@ -71,11 +71,11 @@ struct HomeChangeTests {
         let group = VolumeGroup(members: [
             .init(spec: try spec(home: "a", epoch: 1), isStopped: false, turn: 0)
         ])
-        #expect(group.hostWithLaterData(among: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
+        #expect(group.hostWithLaterData(in: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
         for other in [host("b", [1, 1]), host("b", [2]), host("b", [2, 2], isAlive: false)] {
-            #expect(group.hostWithLaterData(among: [host("a", [1, 1]), other]) == nil)
+            #expect(group.hostWithLaterData(in: [host("a", [1, 1]), other]) == nil)
         }
-        #expect(group.hostWithLaterData(among: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
+        #expect(group.hostWithLaterData(in: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
 
         // A restore on the home leaves the epoch of its records and of the order as it is.
         for (over, isAlive, expected) in [(2, true, "a"), (2, false, nil), (1, true, "b")]
@@ -86,7 +86,7 @@ struct HomeChangeTests {
             home.volumes = ["shop/data", "shop/log"]
             home.details.lineages = ["shop/data": restored, "shop/log": restored]
             let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]
-            #expect(group.hostWithLaterData(among: hosts) == expected)
+            #expect(group.hostWithLaterData(in: hosts) == expected)
         }
     }
 

@@ -32,9 +32,9 @@ struct PagedIndexTests {
                 let blocks = [0, 1, 1, 40, 300, 1_024, 1_025, 2_500][Int(numbers.next() % 8)]
                 let isGone = numbers.next() % 4 < (round == 15 ? 3 : 1)
                 model[id] = isGone ? nil : file(blocks: blocks, fill: UInt8(numbers.next() % 2))
-                index.set(id, to: model[id])
+                index.setNode(id, to: model[id])
             }
-            let dropped = try index.flush()
+            let dropped = try index.flushPendingChanges()
             var changed: [UInt64] = []
             try index.forEachChange(since: older) { id, old, new in
                 #expect(old == before[id]?.node && new == model[id]?.node)
@@ -45,8 +45,8 @@ struct PagedIndexTests {
             guard round % 5 == 4 else { continue }
             let pages = FileBytes.entryNames(inDirectory: scene.snapshot + "/pages")
             let again = PagedIndex(in: scene.snapshot)
-            for (id, named) in model { again.set(id, to: named) }
-            _ = try again.flush()
+            for (id, named) in model { again.setNode(id, to: named) }
+            _ = try again.flushPendingChanges()
             #expect(again.root == index.root)
             groups = max(groups, again.root.groups.rows.count)
             let all = try again.references(notIn: PagedIndex(in: scene.snapshot))
@@ -62,13 +62,13 @@ struct PagedIndexTests {
     func largeFile() throws {
         let scene = try CopyScene()
         let index = PagedIndex(in: scene.snapshot)
-        index.set(2, to: file(blocks: 640_000, fill: 1))
-        _ = try index.flush()
+        index.setNode(2, to: file(blocks: 640_000, fill: 1))
+        _ = try index.flushPendingChanges()
         let older = PagedIndex(index.root, in: scene.snapshot)
         try index.updateNode(2) { $0.node.content[5_000_000] = 2 }
-        _ = try index.flush()
+        _ = try index.flushPendingChanges()
         let added = try index.references(notIn: older)
-        let bytes = try (added.groups + added.pages).map { try index.bytes(of: $0.value).count }
+        let bytes = try (added.groups + added.pages).map { try index.readPage(withHash: $0.value).count }
         #expect(added.pages.count == 1 && bytes.reduce(0, +) < 40_000, "\(bytes)")
     }
 
@@ -76,13 +76,13 @@ struct PagedIndexTests {
     func tree() throws {
         let scene = try CopyScene()
         let index = PagedIndex(IndexRoot(volumes: ["data": 1]), in: scene.snapshot)
-        index.set(1, to: NamedNode(node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: [97])]))
-        index.set(
+        index.setNode(1, to: NamedNode(node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: [97])]))
+        index.setNode(
             2, to: NamedNode(node: .init(mode: S_IFLNK, content: [47]), names: [.init(parent: 1, name: [98])])
         )
-        index.set(3, to: NamedNode(node: .init(mode: S_IFREG), names: [.init(parent: 2, name: [99])]))
-        index.set(4, to: file(blocks: 0, fill: 0, name: "pg_control"))
-        _ = try index.flush()
+        index.setNode(3, to: NamedNode(node: .init(mode: S_IFREG), names: [.init(parent: 2, name: [99])]))
+        index.setNode(4, to: file(blocks: 0, fill: 0, name: "pg_control"))
+        _ = try index.flushPendingChanges()
         let whole = try index.unpagedIndex()
         #expect(whole.entries.map(\.node) == [1, 1, 2, 4] && index.root.controlFiles == 1)
         #expect(try SnapshotIndex(canonical: whole.encoded()) == whole)

@@ -26,10 +26,10 @@ struct PauseSettingTests {
         var schedule = JobSchedule<Int>()
         let first = MonotonicTime.current()
         func begins(at seconds: UInt64) -> Bool {
-            schedule.begin(1, retry: .seconds(15), pause: .seconds(30), at: first + .seconds(seconds))
+            schedule.beginIfDue(1, retry: .seconds(15), pause: .seconds(30), at: first + .seconds(seconds))
         }
         #expect(begins(at: 0))
-        schedule.end(1, hasSucceeded: true, at: first + .seconds(end))
+        schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(end))
         #expect(!begins(at: next - 1) && begins(at: next))
     }
 }

@@ -66,17 +66,17 @@ private final class Cluster {
     }
 
     @discardableResult
-    func follow() throws -> LogBatch.Outcome {
+    func follow() throws -> PostgresLogBatch.Outcome {
         usleep(2_000)
         let log = try log
-        let batch = live.batch(from: log.position)
+        let batch = live.readLogBatch(from: log.position)
         try log.append(batch)
         return batch.outcome
     }
 
     /// Whether the copy's segments are the server's, once the log is merged.
     func isSame(_ numbers: Int...) throws -> Bool {
-        try log.merge(into: scene.copy)
+        try log.merge(intoSnapshotAt: scene.copy)
         let copied = try scene.copied()
         return numbers.map(segment).allSatisfy {
             copied[String($0.suffix(24))] == FileManager.default.contents(atPath: $0)
@@ -87,7 +87,7 @@ private final class Cluster {
 @Suite("PostgreSQL's log between snapshots")
 struct PostgresLogTests {
     static func control(checkpoint: Int, level: UInt32 = 1) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: PostgresControl.bytesRead)
+        var bytes = [UInt8](repeating: 0, count: PostgresControlData.bytesRead)
         bytes.withUnsafeMutableBytes { raw in
             for (offset, value) in [16: 6, 48: 1, 172: level, 224: 8_192, 228: 1 << 20] {
                 raw.storeBytes(of: value, toByteOffset: offset, as: UInt32.self)
@@ -107,7 +107,7 @@ struct PostgresLogTests {
         #expect(try cluster.follow() == .complete)
         let told = cluster.told
         try cluster.write(131...131, filled: 300)
-        try cluster.write(256...256 + LogBatch.pagesMaximum - 1)
+        try cluster.write(256...256 + PostgresLogBatch.pagesMaximum - 1)
         #expect(try cluster.follow() == .partial && cluster.told == told)
         #expect(try cluster.follow() == .complete && cluster.told > told)
         #expect(try cluster.isSame(1, 2, 3, 4, 5))
@@ -183,7 +183,7 @@ struct PostgresLogTests {
         let cluster = try Cluster()
         try cluster.write(130...132)
         let position = try cluster.log.position
-        var batch = cluster.live.batch(from: position)
+        var batch = cluster.live.readLogBatch(from: position)
         batch.pages.remove(at: 1)
         #expect(throws: CommandError.self) { try cluster.log.append(batch) }
         #expect(try cluster.log.position == position)

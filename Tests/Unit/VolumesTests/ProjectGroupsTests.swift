@@ -9,10 +9,10 @@ import Workloads
 
 @Suite("The services that share their snapshots")
 struct ProjectGroupsTests {
-    private let hosts: [ViewedHost] = ["a", "b", "c"].map { name in
+    private let hosts: [HostStatusAndLiveness] = ["a", "b", "c"].map { name in
         var status = HostStatus(host: name, begun: 1)
         status.details.generation = HostStatus.Details.currentGeneration
-        return ViewedHost(hostStatus: status, isAlive: true)
+        return HostStatusAndLiveness(hostStatus: status, isAlive: true)
     }
 
     private func spec(_ name: String, _ change: (inout PlacementSettings) -> Void = { _ in }) throws
@@ -27,8 +27,8 @@ struct ProjectGroupsTests {
         return spec
     }
 
-    private func joined(_ specs: [WorkloadSpec], among hosts: [ViewedHost]? = nil) -> [[String]] {
-        ProjectGroups(among: hosts ?? self.hosts).joinableGroups(specs).map {
+    private func joined(_ specs: [WorkloadSpec], among hosts: [HostStatusAndLiveness]? = nil) -> [[String]] {
+        SnapshotGroupPlanner(among: hosts ?? self.hosts).joinableGroups(specs).map {
             $0.members.map(\.workload.name)
         }
     }
@@ -53,8 +53,8 @@ struct ProjectGroupsTests {
         let db = try spec("db") { $0.data.group = "key" }
         let moved = try spec("web") { ($0.home, $0.data.group) = ("b", "key") }
         let apart = try spec("x") { $0.home = "c" }
-        #expect(ProjectGroups.specsWithDividedHome(among: [db, apart]).isEmpty)
-        #expect(ProjectGroups.specsWithDividedHome(among: [moved, db, apart]) == [db, moved])
+        #expect(SnapshotGroupPlanner.specsWithConflictingHomes(in: [db, apart]).isEmpty)
+        #expect(SnapshotGroupPlanner.specsWithConflictingHomes(in: [moved, db, apart]) == [db, moved])
     }
 
     @Test(
@@ -74,8 +74,9 @@ struct ProjectGroupsTests {
             copy.source = "a"
             statuses[holder].details.volumeRecords.append(copy)
         }
-        let view = VolumeView(
-            PlacedWorkloadList(), hosts: statuses.map { ViewedHost(hostStatus: $0, isAlive: true) },
+        let view = DomainVolumeView(
+            PlacedWorkloadList(),
+            hosts: statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) },
             seen: [:], now: 1
         )
         #expect(view.failoverUnits(of: group).count == (isLost ? 2 : 1))
@@ -87,9 +88,9 @@ struct ProjectGroupsTests {
         backup.repository = "/backups"
         let added = try spec("web") { ($0.home, $0.data.backup) = ("", backup) }
         backup.keyID = "1234"
-        var homes = VolumeHomes(standing: [], applied: [added])
-        homes.findProjects(besides: [try spec("db") { $0.data.backup = backup }], among: hosts)
-        #expect(homes.project(of: added.workload)?.volumes.sorted() == ["shop/db", "shop/web"])
+        var homes = VolumeHomeAssignments(standing: [], applied: [added])
+        homes.findProjectGroups(deployedSpecs: [try spec("db") { $0.data.backup = backup }], hosts: hosts)
+        #expect(homes.projectGroup(of: added.workload)?.volumes.sorted() == ["shop/db", "shop/web"])
     }
 
     @Test(
@@ -97,7 +98,7 @@ struct ProjectGroupsTests {
     )
     func none() throws {
         #expect(joined([try spec("db-0"), try spec("db-1")]).isEmpty)
-        let earlier = ViewedHost(hostStatus: HostStatus(host: "d", begun: 1), isAlive: false)
+        let earlier = HostStatusAndLiveness(hostStatus: HostStatus(host: "d", begun: 1), isAlive: false)
         #expect(joined([try spec("db"), try spec("web")], among: hosts + [earlier]).isEmpty)
     }
 
@@ -107,8 +108,8 @@ struct ProjectGroupsTests {
     func interval(_ duration: UInt64, _ next: UInt64) {
         var schedule = JobSchedule<Int>()
         let first = MonotonicTime.current()
-        #expect({ schedule.begin(1, retry: .seconds(15), interval: .seconds(9), at: first) }())
-        schedule.end(1, hasSucceeded: true, at: first + .seconds(duration))
+        #expect({ schedule.beginIfDue(1, retry: .seconds(15), interval: .seconds(9), at: first) }())
+        schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(duration))
         #expect(schedule.nextDueTime(after: first) == first + .seconds(next))
     }
 
@@ -121,7 +122,7 @@ struct ProjectGroupsTests {
             ("/var/lib/dpkg/status", 9), ("/srv/app.log", 9 << 20), ("/etc/aliases.db", 9),
         ]
         #expect(
-            DataDirectoryHeuristic.directories(of: files).map { "\($0.directory) \($0.bytes)" } == [
+            DataDirectoryHeuristic.likelyDataDirectories(in: files).map { "\($0.directory) \($0.bytes)" } == [
                 "/app 1", "/srv/u 2097153", "/var/lib/grafana 10", "/var/www/html/uploads 5",
             ])
     }

@@ -40,7 +40,7 @@ struct RivalHomesTests {
     private func host(
         _ name: String, epoch: UInt64 = 1, volumes: [String] = volumes, isAlive: Bool = true,
         _ change: (String, inout VolumeLineageRecord) -> Void = { _, _ in }
-    ) -> ViewedHost {
+    ) -> HostStatusAndLiveness {
         var status = HostStatus(host: name, begun: 1)
         (status.volumes, status.details.lineages) = (Set(volumes), [:])
         for volume in volumes {
@@ -51,7 +51,7 @@ struct RivalHomesTests {
                 status.details.volumeRecords.append(VolumeRecord(volumes: [volume], epoch: epoch))
             }
         }
-        return ViewedHost(hostStatus: status, isAlive: isAlive)
+        return HostStatusAndLiveness(hostStatus: status, isAlive: isAlive)
     }
 
     private func leaveUnused(_ volume: String, _ record: inout VolumeLineageRecord) {
@@ -59,7 +59,8 @@ struct RivalHomesTests {
     }
 
     /// The jobs that the agent of `own` runs once every turn has come, apart from those of a home.
-    private func jobs(_ specs: [WorkloadSpec], _ hosts: [ViewedHost], on own: String = "a") -> [VolumeJob
+    private func jobs(_ specs: [WorkloadSpec], _ hosts: [HostStatusAndLiveness], on own: String = "a")
+        -> [VolumeJob
         .Kind]
     {
         var list = PlacedWorkloadList()
@@ -75,13 +76,13 @@ struct RivalHomesTests {
         (local.records, local.lineages) = (
             status?.details.volumeRecords ?? [], status?.details.lineages ?? [:]
         )
-        let groups: [VolumeGroup] = VolumeGroup.all(
+        let groups: [VolumeGroup] = VolumeGroup.groups(
             of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
-        let view = VolumeView(list, hosts: hosts, seen: [:], now: 1)
+        let view = DomainVolumeView(list, hosts: hosts, seen: [:], now: 1)
         var controller = VolumeController()
         let start = MonotonicTime(nanoseconds: 0)
-        _ = controller.decide(groups, view, local, at: start)
-        return controller.decide(groups, view, local, at: start + .seconds(60)).map(\.kind).filter { kind in
+        _ = controller.dueJobs(groups, view, local, at: start)
+        return controller.dueJobs(groups, view, local, at: start + .seconds(60)).map(\.kind).filter { kind in
             switch kind {
             case .repair, .retire, .abandonRestore: true
             default: false
@@ -103,7 +104,7 @@ struct RivalHomesTests {
         "nothing is decided for a silent rival, an unused directory, a home without its data, or first homes")
     func noRival() throws {
         let specs: [WorkloadSpec] = [try spec("db", Self.volumes, on: "b")]
-        let cases: [[ViewedHost]] = [
+        let cases: [[HostStatusAndLiveness]] = [
             [host("a", isAlive: false), host("b")], [host("a"), host("b", isAlive: false)],
             [host("a") { $1.chosenOver = 1 }, host("b")],
             [host("a"), host("b") { $1.hold = .init(.emptied) }],
@@ -134,7 +135,7 @@ struct RivalHomesTests {
 
     @Test("a service whose stale order has undone its part of a restore follows the others")
     func partlyUndone() throws {
-        let hosts: [ViewedHost] = [host("a", leaveUnused), host("b", epoch: 0)]
+        let hosts: [HostStatusAndLiveness] = [host("a", leaveUnused), host("b", epoch: 0)]
         #expect(jobs(try project(db: "a", web: "b", webEpoch: 0), hosts) == [.repair(home: "a")])
     }
 
@@ -146,7 +147,7 @@ struct RivalHomesTests {
             try spec("db", Self.volumes, on: "a"), try spec("web", Self.volumes, on: "b"),
         ]
         #expect(jobs(split, [host("a"), host("b") { $1.wasChosen = false }]).isEmpty)
-        let hosts: [ViewedHost] = [host("a", leaveUnused), host("b", volumes: ["shop/files"])]
+        let hosts: [HostStatusAndLiveness] = [host("a", leaveUnused), host("b", volumes: ["shop/files"])]
         #expect(jobs(try project(db: "a", web: "b"), hosts).isEmpty)
     }
 
@@ -163,11 +164,11 @@ struct RivalHomesTests {
             copy.lineages["shop/data"] = restored(id: 2, epoch: epoch).lineage
             var holder = HostStatus(host: "c", begun: 1)
             holder.details.volumeRecords = [copy]
-            var gate = VolumeGate(sighting: .init(marker: nil, isEmpty: false))
+            var gate = VolumeStartCheck(sighting: .init(marker: nil, isEmpty: false))
             (gate.others, gate.epoch) = (
-                VolumeReplica.all(of: "shop/data", on: [holder], besides: "a"), ordered
+                VolumeReplica.replicas(of: "shop/data", on: [holder], excludingDirectoryOn: "a"), ordered
             )
-            return gate.examine(restored(id: 1), nonce: 9).hold?.reason
+            return gate.examineDirectory(restored(id: 1), nonce: 9).hold?.reason
         }
         #expect(hold(from: "b") == nil && hold(from: "b", ordered: 2) == nil)
         #expect(hold(from: "a") == .foreign)

@@ -43,31 +43,31 @@ private final class WatchedVolume {
     }
 
     @discardableResult
-    func pass(_ pass: SnapshotScan.Pass = .init(open: [])) throws -> Bool {
+    func pass(_ pass: SnapshotScan.PassOptions = .init(open: [])) throws -> Bool {
         awaitTick()
-        return try scan.run(pass)
+        return try scan.runPass(pass)
     }
 
     /// Whether the saved snapshot is the one that a new scan takes of everything, and holds that content and nothing else.
     func isExact() throws -> Bool {
-        try scan.save()
-        let index = try SnapshotStore.index(scene.snapshot + "/index")
+        try scan.saveSnapshot()
+        let index = try SnapshotStore.readIndex(at: scene.snapshot + "/index")
         let other = "\(scene.top)/check"
         try? FileManager.default.removeItem(atPath: other)
         for part in ["/files", "/pages"] {
             try FileManager.default.createDirectory(atPath: other + part, withIntermediateDirectories: true)
         }
         let check = SnapshotScan(into: other, of: scene.roots)
-        _ = try check.run(.init())
-        try check.save()
+        _ = try check.runPass(.init())
+        try check.saveSnapshot()
         return check.tree.index.digest == scan.tree.index.digest
             && ["/files", "/pages"].allSatisfy {
                 FileBytes.entryNames(inDirectory: other + $0)
                     == FileBytes.entryNames(inDirectory: scene.snapshot + $0)
             }
             && index.nodes.filter(\.value.isFile).keys.allSatisfy {
-                FileBytes.read(SnapshotStore.file($0, in: other))
-                    == FileBytes.read(SnapshotStore.file($0, in: scene.snapshot))
+                FileBytes.read(SnapshotStore.contentFilePath(ofNode: $0, in: other))
+                    == FileBytes.read(SnapshotStore.contentFilePath(ofNode: $0, in: scene.snapshot))
             }
     }
 
@@ -134,7 +134,7 @@ struct WatchedScanTests {
             #expect(try !volume.pass(), "round \(round)")
             #expect(try !volume.pass() && volume.scan.visits == 1, "round \(round)")
             if numbers.next() % 10 == 0 {
-                if numbers.next() % 2 == 0 { try volume.scan.save() }
+                if numbers.next() % 2 == 0 { try volume.scan.saveSnapshot() }
                 volume.restart()
             }
         }
@@ -156,7 +156,7 @@ struct WatchedScanTests {
             repeat {
                 count += 1
                 let deadline = count % 2 == 0 ? MonotonicTime.millisecondsExcludingSuspend() + 1 : nil
-                do { _ = try volume.scan.run(.init(open: [], deadline: deadline)) } catch is SnapshotScan
+                do { _ = try volume.scan.runPass(.init(open: [], deadline: deadline)) } catch is SnapshotScan
                     .DeadlineExceeded
                 {}
             } while end.wait(timeout: .now()) == .timedOut
@@ -217,7 +217,7 @@ struct WatchedScanTests {
     @Test(
         "a write through a link outside is found by a thorough pass, without the open files, and in due time")
     func outsideLink() throws {
-        let passes: [(SnapshotScan.Pass, Int)] = [
+        let passes: [(SnapshotScan.PassOptions, Int)] = [
             (.init(open: [], isThorough: true), 3_600_000), (.init(open: nil), 3_600_000),
             (.init(open: []), 0),
         ]
@@ -272,7 +272,7 @@ struct ScanRootTests {
     func marker() throws {
         let volume = try WatchedVolume()
         try volume.pass()
-        try volume.scan.save()
+        try volume.scan.saveSnapshot()
         let digest = volume.scan.tree.index.digest
         guard volume.setAttribute(SnapshotRoot.marker) else {
             return print("SKIPPED: marker: /tmp has no extended attributes")
@@ -295,7 +295,7 @@ struct ScanRootTests {
         symlink("elsewhere", volume.scene.volume)
         try volume.scene.write("table", blocks: [1])
         #expect(try volume.pass() && volume.isExact())
-        let index = try SnapshotStore.index(volume.scene.snapshot + "/index")
+        let index = try SnapshotStore.readIndex(at: volume.scene.snapshot + "/index")
         #expect(index.volumes == ["data"] && index.entries.count == 2)
     }
 
@@ -321,16 +321,16 @@ struct BusyFileTests {
         var forecast = PauseForecast(limit: 900)
         forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 44)
         forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 555)
-        #expect(forecast.slowFiles(on: 1).isEmpty)
+        #expect(forecast.filesWorthCloning(on: 1).isEmpty)
         forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 556)
         #expect(
-            forecast.slowFiles(on: 1) == [2] && forecast.slowFiles(on: 2).isEmpty
-                && forecast.slowFiles(on: nil).isEmpty)
+            forecast.filesWorthCloning(on: 1) == [2] && forecast.filesWorthCloning(on: 2).isEmpty
+                && forecast.filesWorthCloning(on: nil).isEmpty)
         forecast.recordReadTime(3, named: Array("ibdata".utf8), on: 1, took: 1_200)
         #expect(forecast.overrunError(cloning: []) == nil)
         forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 45)
         #expect(forecast.overrunError(cloning: [])?.what.contains("ibdata") == true)
-        #expect(forecast.slowFiles(on: 1) == [1, 2, 3] && forecast.overrunError(cloning: [3]) == nil)
+        #expect(forecast.filesWorthCloning(on: 1) == [1, 2, 3] && forecast.overrunError(cloning: [3]) == nil)
     }
 
     @Test(
@@ -354,10 +354,10 @@ struct BusyFileTests {
         try volume.scene.write("table", blocks: [2, 3])
         let paused = FileBytes.read(volume["table"])
         try volume.pass(.init(deadline: .max))
-        let copy = SnapshotStore.file(volume.inode("table"), in: volume.scene.snapshot)
+        let copy = SnapshotStore.contentFilePath(ofNode: volume.inode("table"), in: volume.scene.snapshot)
         #expect((FileBytes.read(copy) == paused) == !canClone)
         try volume.scene.write("table", blocks: [4])
-        try volume.scan.save()
+        try volume.scan.saveSnapshot()
         #expect(FileBytes.read(copy) == paused)
         try volume.pass()
         #expect(

@@ -64,14 +64,15 @@ import Workloads
         (
             "log-batch",
             { bytes in
-                guard let batch = try? LogBatch(canonical: bytes) else { return }
-                precondition((try? LogBatch(canonical: batch.encoded())) == batch)
+                guard let batch = try? PostgresLogBatch(canonical: bytes) else { return }
+                precondition((try? PostgresLogBatch(canonical: batch.encoded())) == batch)
             }
         ),
         (
             "postgres-control",
             { bytes in
-                guard let control = PostgresControl(control: bytes, pidFile: Array("1\n/d\n2\n".utf8)) else {
+                guard let control = PostgresControlData(control: bytes, pidFile: Array("1\n/d\n2\n".utf8))
+                else {
                     return
                 }
                 precondition(control.name(ofSegment: control.checkpoint / control.segmentBytes).count == 24)
@@ -146,8 +147,8 @@ import Workloads
             .blocks([[1]]),
         ]
         try Mutations.check("scan-message", of: Self.properties, from: requests.map { $0.encoded() })
-        let batch = LogBatch(
-            outcome: .complete, start: LogPosition(identity: [1], page: 8_192, snapshotTime: 1))
+        let batch = PostgresLogBatch(
+            outcome: .complete, start: PostgresLogPosition(identity: [1], page: 8_192, snapshotTime: 1))
         try Mutations.check("log-batch", of: Self.properties, from: [batch.encoded()])
         try Mutations.check(
             "postgres-control", of: Self.properties, from: [PostgresLogTests.control(checkpoint: 1)])

@@ -2,11 +2,11 @@
 //
 //   STATE/images/blobs        downloaded blobs, by hash; shared by all images
 //               /layouts/H    an OCI layout for each image, by its manifest's hash
-//               /trees/H      the unpacked files, shared by all users of the image; H.one if single-owner; see `TreeLinks`
+//               /trees/H      the unpacked files, shared by all users of the image; H.one if single-owner; see `ImageTreeDeduplicator`
 //               /names/N      a StoredImage, by the hash of its name
 //               /pinned/N     a StoredImage that orders pin by digest, while its name refers to another image;
 //                             or this host's image of the same version, if that has another digest (`MultiPlatformImageInfo`)
-//               /access       the logins and the proxy for `update:`; see `RegistryAccess`
+//               /access       the logins and the proxy for `update:`; see `RegistryCredentialStore`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       incomplete transfers
 //               /changes      workloads' changes to their images' files; see `ImageChanges` and `OrphanedLayerCleanup`

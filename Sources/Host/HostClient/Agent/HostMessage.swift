@@ -50,7 +50,7 @@ package enum HostMessage: Equatable {
     case useAside(String)
     /// Asks the home host to apply `FileEdits` to a volume of this workload. The response is `bytes` with their result.
     case edits(volume: String, workload: String, [UInt8])
-    /// A volume's home host starts shipping PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`. With
+    /// A volume's home host starts shipping PostgreSQL's log: each `PostgresLogPosition` in `bytes` is answered by a `PostgresLogBatch`. With
     /// `hasLineages`, a frame with the volumes' lineages follows each batch.
     case log(volume: String, hasLineages: Bool = false)
     /// Requests the key of a service's backups. The response is `bytes`.
@@ -58,7 +58,7 @@ package enum HostMessage: Equatable {
     /// Opens a backup repository on the peer (`HostedRepository`). After `done`, each request is sent as a head and a body, and is
     /// answered with `bytes`.
     case repository(volume: String, keyID: String)
-    /// Carries a `SiteExchange.Message`. The response is `bytes` with another such message.
+    /// Carries a `SiteRecordExchange.Message`. The response is `bytes` with another such message.
     case sites([UInt8])
     /// Requests an archive of project files. The response is `bytes`.
     case projectFiles(digest: String)

@@ -5,13 +5,13 @@ import HostSupport
 
 package struct HostQuery: Equatable {
     package enum Kind: String {
-        // Queries with a single response, handled by `HostReports`.
+        // Queries with a single response, handled by `InspectionQueryHandler`.
         case flows, endedFlows, refusals, edges, status, ends, processes
         // Queries whose responses are streamed until the caller disconnects.
         case logs, watch, top
         // Requests that run a program and forward its standard streams.
         case exec, run
-        // A query with a single response, handled by `ClosedPorts`.
+        // A query with a single response, handled by `ClosedPortCheck`.
         case ports
         // A query with a single response, handled by `ContainerLayerData`.
         case ownFiles

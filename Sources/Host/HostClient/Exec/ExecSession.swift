@@ -143,7 +143,7 @@ package struct ExecSession {
 
     package static let ownFailure: Int32 = 125
 
-    /// The environment variable with the descriptor of an exec request from another host (`ProgramServer`).
+    /// The environment variable with the descriptor of an exec request from another host (`RemoteExecServer`).
     package static let orderVariable = "MESH_EXEC_ORDER"
     /// The environment variable with the descriptor of the spec for a `mesh run` from another host.
     package static let specVariable: String = "MESH_RUN_SPEC"

@@ -25,7 +25,7 @@ package enum DomainChecks {
             var found: [Finding] =
                 try failedUpdateFindings(DomainHosts(own: runner)) + systemWorkloadFindings(paths)
             guard let domain = try DomainHosts(runner) else { return found }
-            let hosts: [ViewedHost] = try domain.allHosts()
+            let hosts: [HostStatusAndLiveness] = try domain.allHosts()
             guard !hosts.isEmpty else {
                 return found + [
                     .note(
@@ -52,7 +52,7 @@ package enum DomainChecks {
     /// Returns the finding for a host whose heartbeats are missing, which may be a problem on either side.
     ///
     /// - Parameter isAlone: whether this host receives heartbeats from none of several other hosts.
-    private static func unresponsiveHostFinding(of host: ViewedHost, isAlone: Bool) -> Finding {
+    private static func unresponsiveHostFinding(of host: HostStatusAndLiveness, isAlone: Bool) -> Finding {
         let name: String = host.hostStatus.host
         let remedy: String = "power it on, or remove it: mesh hosts remove \(name)"
         guard host.hostStatus.duty != .drained else {

@@ -45,7 +45,7 @@ extension DomainHosts {
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = StoredOrders.order(
             PlacementOrder.storeKey(ofHost: subjectName), scope, in: runner.paths)
-        let view: VolumeView = try volumeView()
+        let view: DomainVolumeView = try volumeView()
         guard keyID != nil || last?.hostKeyID == nil || view.status(of: name) != nil else {
             throw CommandError("\(name) was removed from the domain", fix: "see mesh hosts")
         }

@@ -13,7 +13,7 @@ import SystemIO
 import Workloads
 
 package struct DomainHosts {
-    package typealias Host = ViewedHost
+    package typealias Host = HostStatusAndLiveness
 
     package let runner: RunnerClient
     package let scope: OrderScope

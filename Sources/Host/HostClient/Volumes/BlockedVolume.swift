@@ -16,8 +16,8 @@ package struct BlockedVolume {
     private let disks: [String]
     /// The volume's home host; empty on a standalone host.
     private let home: String
-    private let copies: VolumeCopies
-    private let copy: VolumeCopies.Copy?
+    private let copies: RankedVolumeCopies
+    private let copy: RankedVolumeCopies.Copy?
     /// Whether another host has used the volume in a later epoch, as after a restore on the other side of a partition.
     private let hasLaterHome: Bool
 
@@ -41,7 +41,7 @@ package struct BlockedVolume {
         self.home = home
         location = record.location
         disks = record.disks
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         copies = view.copies(of: [volume], home: home)
         copy = view.restorableCopy(of: [volume], home: home)
         let epoch: UInt64? = record.lineage?.point.epoch
@@ -55,7 +55,8 @@ package struct BlockedVolume {
 
     /// Whether no host has another version of the volume that this directory could be compared with.
     package var isOnlyVersion: Bool {
-        hold.host.isEmpty && hold.reason != .unreadable && copy == nil && !copies.isRestored(besides: home)
+        hold.host.isEmpty && hold.reason != .unreadable && copy == nil
+            && !copies.hasAdoptedData(excludingHost: home)
             && !hasLaterHome
     }
 

@@ -29,7 +29,7 @@ extension VolumeGroup {
     /// Changes that other commands have made to a member since this group was read are preserved, unless they concern its home
     /// host or its volumes. A paused member resumes if it was running when the group was read.
     package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
         try hosts.changeOrders(members.map(\.spec.workload)) { last in
             guard case .run(var spec, let isStopped, let turn) = last.subject,
@@ -37,7 +37,7 @@ extension VolumeGroup {
                 spec.placement.home == seen.spec.placement.home, spec.volumes == seen.spec.volumes,
                 spec.placement.data.epoch == seen.spec.placement.data.epoch
             else { throw CommandError.concurrentChange(of: title) }
-            spec.setHome(to: host, among: view.hosts)
+            spec.setHome(to: host, knownHosts: view.hosts)
             if !volumes.isEmpty { spec.placement.data.epoch = epoch }
             return .run(spec, isStopped: last.isPause ? seen.isStopped : isStopped, turn: turn)
         }
@@ -56,7 +56,7 @@ extension DomainHosts {
         }
     }
 
-    package func volumeView() throws(CommandError) -> VolumeView {
+    package func volumeView() throws(CommandError) -> DomainVolumeView {
         let list: PlacedWorkloadList = try placedWorkloads()
         let known: [String: KnownHost] = KnownHosts.savedHostsOrEmpty(runner.paths)
         let hosts: [Host] = try allHosts().map {
@@ -70,7 +70,7 @@ extension DomainHosts {
                 seen[host.name] = Int(host.lastSeen.seconds)
             }
         }
-        return VolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
+        return DomainVolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
     }
 
     /// Returns the volume groups of this scope.
@@ -92,14 +92,15 @@ extension DomainHosts {
         }
         if scope == .host {
             // Compute the group keys here, because no other host has to agree on local groups.
-            let keys: [WorkloadName: String] = ProjectGroups(among: []).keys(of: members.map(\.spec))
+            let keys: [WorkloadName: String] = SnapshotGroupPlanner(among: []).groupKeys(
+                for: members.map(\.spec))
             for (index, member) in members.enumerated() {
                 members[index].spec.placement.data.group = keys[member.spec.workload] ?? ""
             }
         }
-        let groups: [VolumeGroup] = VolumeGroup.all(of: members)
+        let groups: [VolumeGroup] = VolumeGroup.groups(of: members)
         guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
-        let view = VolumeView(
+        let view = DomainVolumeView(
             try placedWorkloads(), hosts: try allHosts(), seen: [:], now: WallTime.currentSeconds())
         return groups.flatMap(view.failoverUnits)
     }
@@ -134,10 +135,10 @@ extension DomainHosts {
     /// Returns the conflict if orders name different home hosts for a volume.
     ///
     /// - Parameter text: the volume's name, as for `group(withVolume:)`.
-    package func homeConflict(of text: String) throws(CommandError) -> VolumeSplit? {
+    package func homeConflict(of text: String) throws(CommandError) -> VolumeHomeConflict? {
         let works: [PlacedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
-        return VolumeSplit.all(in: works).first { meant == [$0.volume] }
+        return VolumeHomeConflict.conflicts(in: works).first { meant == [$0.volume] }
     }
 
     /// Returns the domain's hosts for volume queries, or nil if this host isn't in a domain or hasn't received its state yet.
@@ -150,6 +151,6 @@ extension DomainHosts {
     }
 }
 
-extension VolumeSplit {
+extension VolumeHomeConflict {
     package var error: CommandError { CommandError(problem.what, fix: problem.fix) }
 }

@@ -12,7 +12,7 @@ import Workloads
 package struct HostLossReport {
     package struct Row {
         package let lost: String
-        package let line: LossForecast.Line
+        package let line: LossForecast.ServiceImpact
         package fileprivate(set) var state = Finding.State.ok
         /// A stable identifier of the outcome for JSON output, independent of the text's wording.
         fileprivate var kind = ""
@@ -40,7 +40,7 @@ package struct HostLossReport {
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.connectIfSynced(paths) {
-            let view: VolumeView = try domain.volumeView()
+            let view: DomainVolumeView = try domain.volumeView()
             let groups: [VolumeGroup] = try domain.volumeGroups { _ in true }
             for host in view.hosts where host.isAlive {
                 addRows(LossForecast(losing: host.hostStatus, groups, view), view)
@@ -57,13 +57,13 @@ package struct HostLossReport {
         let list: PlacedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
-        let view = VolumeView(
-            list, hosts: [ViewedHost(hostStatus: status, isAlive: true)], seen: [:],
+        let view = DomainVolumeView(
+            list, hosts: [HostStatusAndLiveness(hostStatus: status, isAlive: true)], seen: [:],
             now: WallTime.currentSeconds())
         addRows(LossForecast(losing: status, groups, view), view)
     }
 
-    private mutating func addRows(_ forecast: LossForecast, _ view: VolumeView) {
+    private mutating func addRows(_ forecast: LossForecast, _ view: DomainVolumeView) {
         for line in forecast.lines {
             var row = Row(lost: forecast.host, line: line)
             row.describeOutcome(view)
@@ -108,7 +108,7 @@ extension HostLossReport.Row {
         fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
-    fileprivate mutating func describeOutcome(_ view: VolumeView) {
+    fileprivate mutating func describeOutcome(_ view: DomainVolumeView) {
         let command = "mesh hosts drain \(lost) --off"
         func lostWritesText(_ age: Int?) -> String {
             age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
@@ -182,7 +182,7 @@ extension HostLossReport.Row {
         fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
     }
 
-    private mutating func describeRestorePoint(_ view: VolumeView) {
+    private mutating func describeRestorePoint(_ view: DomainVolumeView) {
         if !line.apart.isEmpty {
             state = .note
             text +=
@@ -203,7 +203,7 @@ extension HostLossReport.Row {
         }
     }
 
-    private mutating func describeUnmetProtection(_ view: VolumeView) {
+    private mutating func describeUnmetProtection(_ view: DomainVolumeView) {
         state = .bad
         switch line.outcome {
         case .waitsForCommand:

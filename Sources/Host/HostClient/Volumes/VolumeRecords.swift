@@ -67,7 +67,7 @@ package struct VolumeRecords {
     }
 
     private func recordPath(_ record: VolumeRecord) -> String {
-        "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecord.key(of: record.volumes))"
+        "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecord.shortHash(of: record.volumes))"
     }
 }
 

@@ -79,7 +79,7 @@ package struct WaitingWorkload {
     private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
-        let splits: [VolumeSplit] = VolumeSplit.all(in: works)
+        let splits: [VolumeHomeConflict] = VolumeHomeConflict.conflicts(in: works)
         let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.allHosts()
         return works.filter(\.shouldRun).compactMap { work in
             guard
@@ -182,14 +182,15 @@ package struct WaitingWorkload {
 
     /// Returns advice on how to start the workload without its lost home host.
     private static func recoveryOptions(
-        _ work: PlacedWorkloadList.PlacedWorkload, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
+        _ work: PlacedWorkloadList.PlacedWorkload, _ copies: RankedVolumeCopies, isCopied: Bool,
+        _ command: String,
         _ startAtBoot: String
     ) -> [String] {
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
             ["\($0.host), which is not responding, has a copy that \(copies.ageDescription(of: $0))"]
         }
-        guard let copy = copies.newestOnLiveHost(but: work.homeHost), copy.lacking.isEmpty else {
-            let partial: [String]? = copies.bestAcceptableCopy(but: work.homeHost).map {
+        guard let copy = copies.newestOnLiveHost(excluding: work.homeHost), copy.lacking.isEmpty else {
+            let partial: [String]? = copies.bestAcceptableCopy(excludingHost: work.homeHost).map {
                 [
                     "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.ageDescription(of: $0)); "
                         + "to start the service there, with that volume empty: "
@@ -203,7 +204,7 @@ package struct WaitingWorkload {
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }
-        if copies.successor(of: work.homeHost, isCopied: isCopied) == copy {
+        if copies.failoverData(lostHome: work.homeHost, hasConfiguredCopies: isCopied) == copy {
             guard copy.held != nil else {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }

@@ -25,7 +25,7 @@ package enum AppliedImages {
         func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
             let key: String = "\(name.fullName) \(digest)"
             let check: HealthCheck? =
-                checks[key] ?? store.healthCheck(ofImage: digest, named: name, among: checked)
+                checks[key] ?? store.healthCheck(ofImage: digest, named: name, fallbackSpecs: checked)
             checks[key] = .some(check)
             return check
         }
@@ -36,7 +36,7 @@ package enum AppliedImages {
             var (digests, origins): (ImageDigests, [String: MultiPlatformImageInfo]) = (ImageDigests(), [:])
             var isPinned: Bool = configuration.placement.update.isSet
             for settings in configuration.images {
-                let name = try ImageArgument.name(settings.name)
+                let name = try ImageArgument.parseImageName(settings.name)
                 var health: HealthCheck?
                 origins[name.fullName] = standing?.imageOrigins[name.fullName]
                 if let updated, let digest = updated.images[name] {
@@ -44,12 +44,12 @@ package enum AppliedImages {
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
                 } else if let taken = store.dockerImportedImage(name, for: configuration.workload),
                     taken.digest != store.image(name)?.digest,
-                    [nil, taken.digest].contains(store.deployedDigest(of: name, in: configuration.workload))
+                    [nil, taken.digest].contains(store.digestToAdopt(for: name, in: configuration.workload))
                 {
                     (digests[name], origins[name.fullName]) = store.digestForOrder(
-                        of: taken, named: name, after: standing)
+                        of: taken, named: name, currentSpec: standing)
                     (health, isPinned) = (taken.healthCheck, true)
-                } else if !pulls, let digest = store.deployedDigest(of: name, in: configuration.workload) {
+                } else if !pulls, let digest = store.digestToAdopt(for: name, in: configuration.workload) {
                     digests[name] = digest
                     health = healthCheck(digest, name)
                 } else {
@@ -57,7 +57,9 @@ package enum AppliedImages {
                         if let known = store.image(name) { known } else if pulls {
                             try store.fetchFromAnySource(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
-                    let ordered = image.map { store.digestForOrder(of: $0, named: name, after: standing) }
+                    let ordered = image.map {
+                        store.digestForOrder(of: $0, named: name, currentSpec: standing)
+                    }
                     (digests[name], origins[name.fullName]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
                         $0.healthCheck ?? healthCheck($0.digest, name)
@@ -85,16 +87,16 @@ package enum AppliedImages {
             \.configuration.images
         )
         .compactMap { try? ImageName(parsing: $0.name) }
-        let access = RegistryAccess(paths)
-        if !followed.isEmpty { access.suspendSweeps() }
+        let access = RegistryCredentialStore(paths)
+        if !followed.isEmpty { access.suspendUnusedEntryRemoval() }
         return Set(followed).filter { $0.digest == nil }.sorted { $0.fullName < $1.fullName }.compactMap {
             name in
-            do { try access.store(for: name) } catch {
+            do { try access.storeLoginAndProxy(for: name) } catch {
                 return
                     "warning: cannot save the login for updates of \(name.shortName): "
                     + "\(CommandError(error).what)"
             }
-            guard TagProbe.queryDigest(for: name, paths) == .refused else { return nil }
+            guard RegistryTagProbe.queryDigest(for: name, paths) == .refused else { return nil }
             return
                 "warning: updates of \(name.shortName) will fail because its registry requires a login: "
                 + "mesh image pull --login USER \(name.shortName)"

@@ -135,10 +135,10 @@ package enum AppliedSites {
                 fix: "specify a file that starts with the site's certificate")
         }
         let scratch = try ScratchDirectory(paths)
-        let wanted = try SiteTool.openSSL([
+        let wanted = try SiteTool.runOpenSSL([
             "x509", "-pubkey", "-noout", "-in", try scratch.write(certificate, to: "certificate"),
         ])
-        let found = try? SiteTool.openSSL([
+        let found = try? SiteTool.runOpenSSL([
             "pkey", "-pubout", "-passin", "pass:", "-in", try scratch.write(key, to: "key"),
         ])
         guard found == wanted else {
@@ -153,7 +153,7 @@ package enum AppliedSites {
         let configuration = workload.configuration
         var checked: [UInt16] = []
         if case .probe(let probe)? = configuration.health?.test { checked = [probe.port] }
-        let image = (try? ImageArgument.name(configuration.image.name)).flatMap {
+        let image = (try? ImageArgument.parseImageName(configuration.image.name)).flatMap {
             ImageStore(paths: paths).image($0)
         }
         let hints = [
@@ -200,7 +200,9 @@ package enum AppliedSites {
         try report.requestCertificates(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
             isForced: false)
-        let rows = try report.wait(grace: graceMilliseconds, timeout: timeoutMilliseconds) {
+        let rows = try report.waitUntilSettled(
+            graceMilliseconds: graceMilliseconds, timeoutMilliseconds: timeoutMilliseconds
+        ) {
             names.contains($0.route.workload)
         }
         for (workload, rows) in Dictionary(grouping: rows, by: \.route.workload).sorted(by: {

@@ -50,11 +50,11 @@ package struct ComposePrerequisites {
         var fetched: Set<String> = []
         for (image, pulling) in wanted where !image.isEmpty && fetched.insert("\(pulling) \(image)").inserted
         {
-            let name = try ImageArgument.name(image)
+            let name = try ImageArgument.parseImageName(image)
             if !builds.buildsImage(name) { try fetch(name, pulling) }
         }
         for service in services where service.build != nil {
-            try builds.build(try ImageArgument.name(service.configuration.image.name))
+            try builds.build(try ImageArgument.parseImageName(service.configuration.image.name))
         }
     }
 
@@ -86,7 +86,7 @@ package struct ComposePrerequisites {
             where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
                 && seen.insert(name).inserted
             {
-                guard let digest = store.deployedDigest(of: name, in: workload.spec.workload),
+                guard let digest = store.digestToAdopt(for: name, in: workload.spec.workload),
                     digest != store.dockerImportedImage(name, for: workload.spec.workload)?.digest
                 else {
                     continue
@@ -111,7 +111,7 @@ package struct ComposePrerequisites {
                 fix: "mesh image pull \(name.shortName), or mesh image import FILE")
         }
         if isFresh || pulling == .always {
-            do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
+            do throws(CommandError) { _ = try store.fetchAndStore(ImageSource(of: name), as: name) } catch {
                 // Fall back on the local image, so that `pull_policy: always` doesn't keep a service down while its registry is
                 // unreachable.
                 guard !isFresh, store.image(name) != nil else { throw error }
@@ -162,7 +162,7 @@ package struct ComposePrerequisites {
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot change the owner of \(file.name) to \(owner): "
-                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "remove uid and gid, or allocate subordinate ids (usermod --add-subuids)")
         }
     }

@@ -10,7 +10,7 @@ extension ImageStore {
     func pullAgain(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) })
         where isFromRegistry(name) {
-            do throws(CommandError) { _ = try bring(ImageSource(of: name), as: name) } catch {
+            do throws(CommandError) { _ = try fetchAndStore(ImageSource(of: name), as: name) } catch {
                 warnOfStale(name, error)
             }
         }

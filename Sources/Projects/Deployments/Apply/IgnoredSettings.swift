@@ -33,7 +33,7 @@ package enum IgnoredSettings {
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }.filter { !$0.spec.volumes.isEmpty }
         guard members.count(where: { $0.spec.placement.data.backup != nil }) > 1 else { return gaps }
-        for group in VolumeGroup.parts(of: members) {
+        for group in VolumeGroup.volumeSharingSubgroups(of: members) {
             let passwords = Set(group.backups.map(\.password)).subtracting([""])
             guard Set(group.backups.map(\.repository)).count > 1 || passwords.count > 1 else { continue }
             let names = group.members.filter { $0.spec.placement.data.backup != nil }.map(\.spec.workload)

@@ -65,7 +65,7 @@ package enum SharedVolumes {
     /// Converts existing per-instance volumes to the named volumes that are now shared.
     static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
-            try ImageVolumes.adopt(
+            try ImageDeclaredVolumes.convertToNamedVolume(
                 ManagedVolume("\(volume.owner.namespace)/\(volume.name)", in: paths), at: volume.target,
                 of: volume.owner, isInUse: false, paths)
         }

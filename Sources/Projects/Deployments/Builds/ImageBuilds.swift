@@ -69,13 +69,13 @@ struct ImageBuilds {
                 + built.errorOutput.lines.suffix(20).dropLast()
             UserNotices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
             throw CommandError(
-                "cannot build \(location): " + ImageToolErrors.lastOutput(built.errorOutput),
+                "cannot build \(location): " + ImageToolErrors.lastErrorMessage(built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {
                     "line \($0) of its Dockerfile has a here-document (<<), "
                         + "which requires buildah 1.33 or later"
                 } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
         }
-        var image = try store.bring(try buildah.export(name), as: name)
+        var image = try store.fetchAndStore(try buildah.export(name), as: name)
         // Inherit the base image's health check here, because mesh stores it outside the OCI configuration, where buildah doesn't
         // see it.
         if image.healthCheck == nil, let base = dockerfile?.healthCheckBaseImage(of: order.target),

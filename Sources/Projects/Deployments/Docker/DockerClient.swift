@@ -37,7 +37,7 @@ package struct DockerClient {
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
-                    + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "start the docker daemon; if it requires root, add --docker 'sudo docker'")
         }
     }
@@ -75,7 +75,7 @@ package struct DockerClient {
         let run = try ExternalToolRun.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
-                "docker \(words[0]) failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "docker \(words[0]) failed: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "fix the error and rerun the command")
         }
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
@@ -96,7 +96,7 @@ package struct DockerClient {
         }
         guard read.hasSucceeded else {
             throw CommandError(
-                "cannot read the volume's files: \(ImageToolErrors.lastOutput(read.errorOutput))",
+                "cannot read the volume's files: \(ImageToolErrors.lastErrorMessage(read.errorOutput))",
                 fix: "fix the error and rerun the command")
         }
     }
@@ -139,10 +139,10 @@ package struct DockerClient {
             unlink(path)
         }
         try write(["save", id], to: file)
-        let saved = try SavedImages(path, store)
-        defer { saved.close() }
-        return try store.bring(
-            saved.images[0].source, as: name, takesName: replaces || store.image(name) == nil)
+        let saved = try ImageArchiveContents(path, store)
+        defer { saved.removeTemporaryLink() }
+        return try store.fetchAndStore(
+            saved.images[0].source, as: name, assignsName: replaces || store.image(name) == nil)
     }
 
     package enum Source {

@@ -25,9 +25,9 @@ package struct DockerImage {
         guard let digest else { return store.image(name) }
         if let image = store.image(name, digest: digest) { return image }
         var source = ImageSource(of: name)
-        source.domain = DomainImages(digest, paths)
+        source.domain = PeerImageFetcher(digest, paths)
         guard source.domain != nil else { return store.image(name) }
-        return try? store.bring(source, as: name, takesName: store.image(name) == nil)
+        return try? store.fetchAndStore(source, as: name, assignsName: store.image(name) == nil)
     }
 
     /// Loads the image into docker with `docker load`.
@@ -44,14 +44,14 @@ package struct DockerImage {
             }
         }
         // Convert zstd layers to gzip, because Docker supports zstd only from version 23.
-        if try ImageDocument(in: layout).hasZstdLayers {
+        if try ImageMetadata(in: layout).hasZstdLayers {
             try ImageSource(reference: "oci:\(layout):image", title: image.title).copy(
                 into: converted, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
             layout = converted
         }
-        let document = try ImageDocument(in: layout)
+        let document = try ImageMetadata(in: layout)
         // Skip the first two blobs, which are the manifest and the configuration.
-        let layers = ImageDocument.blobs(in: layout).dropFirst(2).map {
+        let layers = ImageMetadata.blobDigests(in: layout).dropFirst(2).map {
             String($0.dropFirst("sha256:".count))
         }
         let manifest = JSON.object([

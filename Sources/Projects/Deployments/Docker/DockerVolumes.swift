@@ -61,7 +61,7 @@ package struct DockerVolumes {
         let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot read \(volume.title): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot read \(volume.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "see mesh volume list")
         }
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
@@ -210,11 +210,11 @@ package struct DockerVolumes {
             })
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot copy docker's volume \(name): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot copy docker's volume \(name): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "check free disk space; files not owned by root require subordinate ids (mesh check)")
         }
         let digest: String = try read.get()
-        try volume.replace(by: draft + "/volume", paths)
+        try volume.replaceContent(with: draft + "/volume", paths)
         return digest
     }
 
@@ -237,8 +237,8 @@ package struct DockerVolumes {
         }
         // Filter out directories, including mount points that docker created, because `docker diff` lists them along with files.
         let directories = Set(changed.map(FilePath.directory(of:)) + container.mounts.map(\.target))
-        return DataDirectoryHeuristic.directories(
-            of: changed.filter { !directories.contains($0) }.map { ($0, 1) }
+        return DataDirectoryHeuristic.likelyDataDirectories(
+            in: changed.filter { !directories.contains($0) }.map { ($0, 1) }
         ).map(
             \.directory)
     }

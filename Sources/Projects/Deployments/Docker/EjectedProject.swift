@@ -154,7 +154,7 @@ package struct EjectedProject {
         let own = ImageServerWorkload.localHostName(paths) ?? ""
         _ = try GroupMove(group, to: own, domain)
         let hostStatus = try HostStatusLookup.hostStatus(of: own, domain)
-        guard group.copyCandidates(among: try domain.allHosts()).contains(own) else {
+        guard group.copyCandidateHosts(in: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
                     + (try group.ineligibilityReason(to: hostStatus, domain)),
@@ -178,7 +178,8 @@ package struct EjectedProject {
     private mutating func addStaleBinds(of service: ComposeWorkload) throws {
         guard let view = try domain?.volumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
-            guard let stale = StaleDirectory(DirectoryMark.all(of: path, paths), view),
+            guard
+                let stale = OutdatedBindDirectory(FormerVolumeEvidence.marksAlongPath(of: path, paths), view),
                 !binds.contains(where: { $0.volume.qualifiedName == stale.volume })
             else { continue }
             let volume = ManagedVolume(stale.volume, in: paths)

@@ -41,7 +41,8 @@ package struct EditAdvice {
         let signature: [UInt8] = Array("SQLite format 3".utf8)
         return files.lazy.map { $0.hasSuffix("-wal") || $0.hasSuffix("-shm") ? String($0.dropLast(4)) : $0 }
             .first {
-                let descriptor: Int32 = open(bind.paths(of: [$0]), O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+                let descriptor: Int32 = open(
+                    bind.abbreviatedPathList(of: [$0]), O_RDONLY | O_NONBLOCK | O_CLOEXEC)
                 guard descriptor >= 0 else { return false }
                 defer { close(descriptor) }
                 var head = [UInt8](repeating: 0, count: signature.count)
@@ -58,21 +59,21 @@ package struct EditAdvice {
     package func problem(with edits: RelocatedBindMount.Edits) -> (what: String, fix: String) {
         guard edits.obstacle.isEmpty else {
             return (
-                "the edits of \(bind.paths(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
+                "the edits of \(bind.abbreviatedPathList(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",
                 "fix the cause (see mesh ps)"
                     + (moveBackCommand.map { ", or move the data back: \($0)" } ?? "")
             )
         }
         if edits.isFirst, !edits.conflicts.isEmpty {
             return (
-                "\(bind.paths(of: edits.conflicts + edits.databases + edits.openFiles)) differs from the files of "
+                "\(bind.abbreviatedPathList(of: edits.conflicts + edits.databases + edits.openFiles)) differs from the files of "
                     + "\(bind.service), and this host has delivered no edits from that directory before",
                 "list the files with \(editsCommand), then add --deliver to replace the service's, or --discard to keep them"
             )
         }
         if !edits.reverted.isEmpty, edits.openFiles.isEmpty {
             return (
-                "\(bind.paths(of: edits.reverted)) was delivered, but \(bind.service) has an earlier version again, as "
+                "\(bind.abbreviatedPathList(of: edits.reverted)) was delivered, but \(bind.service) has an earlier version again, as "
                     + "after a restore or a failover",
                 "deliver your version again with \(editsCommand) --deliver, or keep the service's with --discard"
             )
@@ -84,7 +85,7 @@ package struct EditAdvice {
                 }
                 ?? "and the database's client"
             return (
-                "\(bind.paths(of: edits.databases)) is an outdated copy of a database, and delivering it would lose "
+                "\(bind.abbreviatedPathList(of: edits.databases)) is an outdated copy of a database, and delivering it would lose "
                     + "the writes of \(bind.service)",
                 "drop the edit with \(editsCommand) --discard; then run your statement against the live data, for example "
                     + "with mesh exec \(bind.workload) \(client)"
@@ -93,7 +94,7 @@ package struct EditAdvice {
         }
         if !edits.openFiles.isEmpty {
             return (
-                "\(bind.paths(of: edits.openFiles)) changed here, but \(bind.service) has its own version open for "
+                "\(bind.abbreviatedPathList(of: edits.openFiles)) changed here, but \(bind.service) has its own version open for "
                     + "writing, mapped or mounted",
                 "run mesh stop \(bind.workload), and repeat this command; or make the change with mesh exec, and drop "
                     + "the edit with \(editsCommand) --discard"
@@ -102,7 +103,7 @@ package struct EditAdvice {
         let file: String = edits.conflicts.first ?? ""
         let place: String = bind.home.isEmpty ? "" : " on \(bind.home)"
         return (
-            "\(bind.paths(of: edits.conflicts)) changed here, and \(bind.workload):\(containerPath(file)) changed\(place) too, "
+            "\(bind.abbreviatedPathList(of: edits.conflicts)) changed here, and \(bind.workload):\(containerPath(file)) changed\(place) too, "
                 + "by the service or from another checkout",
             "keep your version with \(editsCommand) --deliver, or the service's with --discard; mesh cp copies either one"
         )

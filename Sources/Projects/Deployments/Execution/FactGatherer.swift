@@ -92,7 +92,7 @@ struct FactGatherer {
     }
 
     private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
             if let order = try hosts.fetchAcceptedOrder(.order(name)), order.spec != nil {
@@ -121,7 +121,7 @@ struct FactGatherer {
     mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
         switch question {
         case .path(let path): return .path(state(of: location(of: path)))
-        case .marks(let path): return .marks(DirectoryMark.all(of: path, paths))
+        case .marks(let path): return .marks(FormerVolumeEvidence.marksAlongPath(of: path, paths))
         case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
         case .holds(let name, let scope):
             return .holds(try hosts(of: scope).map { try volumeHolds(of: name, $0) } ?? [])

@@ -135,11 +135,12 @@ package struct PlanExecutor {
             // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
             try? domain?.waitUntilSynced()
         case .project(let step): try source?.perform(step, &outcomes)
-        case .makeDirectory(let path): try OriginDirectory.make(path, paths)
+        case .makeDirectory(let path): try BindMountOriginDirectory.createDirectory(path, paths)
         case .storeKey(let key, let volumes, let notice):
             try BackupKey(text: key).save(for: volumes, paths)
             if let notice { UserNotices.send("mesh: \(notice)\n") }
-        case .storeDirectory(_, let digest): try ProjectStore(paths).store(archives[digest] ?? [], as: digest)
+        case .storeDirectory(_, let digest):
+            try ProjectArchiveStore(paths).store(archives[digest] ?? [], as: digest)
         case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
         case .offerFiles(let archives, let isForManagers):
             offerArchives(archives, isForManagers: isForManagers)
@@ -150,7 +151,9 @@ package struct PlanExecutor {
         case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
         case .acceptVolumes(let name, let scope, let notice):
             let hosts: DomainHosts = try hosts(of: scope)
-            if let group = try hosts.volumeGroup(of: name) { try VolumeRecovery.accept(group, hosts) }
+            if let group = try hosts.volumeGroup(of: name) {
+                try VolumeRecovery.acceptBlockedVolumes(group, hosts)
+            }
             UserNotices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
@@ -169,14 +172,15 @@ package struct PlanExecutor {
             }
         case .endRuns(let runs, let timeout): try OneOffRuns.stop(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
-        case .discardData(let data, nil): remarks += try data.perform(directories)
+        case .discardData(let data, nil): remarks += try data.discardLocalData(directories)
         case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
         case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
-        case .sweepArchives(let specs): ProjectStore(paths).removeUnreferenced(after: specs)
+        case .sweepArchives(let specs):
+            ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
         case .removeFiles(let specs):
             SecretAndConfigTracking.removeSecrets(of: specs, in: paths)
-            ProjectStore(paths).removeUnreferenced(after: specs)
-            RegistryAccess(paths).removeUnusedEntries(after: specs)
+            ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
+            RegistryCredentialStore(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
         case .fail(let name, let text, let fix): outcomes.addFailure(name, text, fix: fix)
         case .remark(let line): remarks.append(line)
@@ -214,7 +218,9 @@ package struct PlanExecutor {
     }
 
     private func offerArchives(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
-        for failure in ProjectTransfer(directories.paths).offer(archives, isForManagers: isForManagers) {
+        for failure in ProjectArchiveTransfer(directories.paths).pushArchives(
+            archives, toOneManagerOnly: isForManagers)
+        {
             let warning: String =
                 isForManagers
                 ? "the applied files haven't reached \(failure); that host will fetch them later"

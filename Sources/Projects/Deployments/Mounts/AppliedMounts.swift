@@ -108,8 +108,8 @@ package struct AppliedMounts {
         var service = MountRoles.Service(spec: workload.spec, configuration: workload.configuration)
         service.generated = workload.generatedVolumes ?? []
         for image in workload.configuration.images {
-            service.declared[image.name] = ImageStore(paths: paths).declaredTargets(
-                of: image.name, workload.spec.images)
+            service.declared[image.name] = ImageStore(paths: paths).volumeTargets(
+                ofImage: image.name, workload.spec.images)
         }
         return service
     }

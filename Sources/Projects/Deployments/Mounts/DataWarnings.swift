@@ -26,7 +26,7 @@ package struct DataWarnings {
     private let losses: [String]
 
     package init(_ workloads: [AppliedWorkload], _ paths: MeshPaths) {
-        losses = ProtectionLoss.warnings(for: workloads.map(\.specWithDataVolumes), paths)
+        losses = VolumeProtectionLoss.warnings(for: workloads.map(\.specWithDataVolumes), paths)
         self.workloads = workloads.filter { !$0.dataVolumes.isEmpty }
         self.paths = paths
         guard !self.workloads.isEmpty else { return }

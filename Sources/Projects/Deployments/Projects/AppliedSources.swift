@@ -88,7 +88,7 @@ package struct AppliedSources {
         /// Stores the archive. A failure is returned as a warning instead of thrown, because it shouldn't keep a service from starting.
         package func store(in paths: MeshPaths) -> String? {
             do throws(CommandError) {
-                try ProjectStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
+                try ProjectArchiveStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
             } catch {
                 return AppliedSources.warning(error)
             }
@@ -105,7 +105,7 @@ package struct AppliedSources {
     package func pack(for workloads: inout [AppliedWorkload], _ paths: MeshPaths, warnings: inout [String])
         -> Archive?
     {
-        let store = ProjectStore(paths)
+        let store = ProjectArchiveStore(paths)
         let standing: AppliedFilesArchive? = AppliedFilesArchive.latestByNamespace(
             in: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
         ).values.max { $0.time < $1.time }
@@ -175,7 +175,7 @@ package struct AppliedSources {
             entries.append(
                 FileArchive.Entry(path: path, kind: .file, mode: 0o600, content: Array(variablesText.utf8)))
         }
-        var source = FileArchive.Source()
+        var source = FileArchive.ApplyMetadata()
         source.workloads = names.map(\.description)
         source.directory = inside(directory)
         source.arguments = arguments

@@ -13,14 +13,14 @@ import Workloads
 package struct ProjectExport {
     package private(set) var notes: [String] = []
     private var entries: [FileArchive.Entry] = []
-    private var sources: [FileArchive.Source] = []
-    private let store: ProjectStore
+    private var sources: [FileArchive.ApplyMetadata] = []
+    private let store: ProjectArchiveStore
 
     package var fileCount: Int { Set(entries.filter { $0.kind != .directory }.map(\.path)).count }
 
     /// Collects the project's files, fetching any archives that this host lacks.
     package init(of project: String, _ paths: MeshPaths) throws {
-        store = ProjectStore(paths)
+        store = ProjectArchiveStore(paths)
         let all: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             !IdentityPattern.meshOwn.matches($0.workload)
         }
@@ -46,8 +46,8 @@ package struct ProjectExport {
                 fix: "apply them again; they were at \(specs[0].source)")
         }
         let wanted = Set(applied.map(\.digest) + specs.flatMap(\.projectDirectories).map(\.digest))
-        _ = try ProjectTransfer(paths).fetch(wanted.filter { store.bytes(of: $0) == nil })
-        guard store.has(latest.digest) else {
+        _ = try ProjectArchiveTransfer(paths).fetchArchives(wanted.filter { store.bytes(of: $0) == nil })
+        guard store.hasArchive(latest.digest) else {
             throw CommandError(
                 "cannot fetch the files of \(project) from any reachable host",
                 fix:
@@ -144,7 +144,7 @@ package struct ProjectExport {
         var isNew: Bool = false
         do throws(FileError) {
             isNew = try Directory.createWithParents(directory, parentMode: 0o755)
-            try FileArchive.write(entries, into: directory)
+            try FileArchive.extract(entries, into: directory)
             guard DurableFileOperations.syncFileSystem(of: directory) else {
                 throw FileError(directory, call: "fsync")
             }

@@ -93,7 +93,7 @@ package final class ProjectReceiver {
             let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
             let tree: String = part == .context ? "context" : "kept"
             do throws(FileError) {
-                try FileArchive.write(entries, into: "\(coming)/\(tree)", keepsModes: part != .kept)
+                try FileArchive.extract(entries, into: "\(coming)/\(tree)", keepsModes: part != .kept)
             } catch {
                 throw WriteFailure.unwritable(error.path, code: error.code)
             }
@@ -311,7 +311,7 @@ package final class ProjectReceiver {
                 guard run.hasSucceeded else {
                     throw CommandError(
                         "cannot change the owner of \(top)/\(bind) to \(owner): "
-                            + "\(ImageToolErrors.lastOutput(run.errorOutput))",
+                            + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                         fix: "give this host's user subordinate ids (usermod --add-subuids)")
                 }
             }

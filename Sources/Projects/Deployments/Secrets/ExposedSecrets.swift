@@ -72,7 +72,7 @@ package enum ExposedSecrets {
             )
         }
         guard names.isEmpty || names.contains(.everything) else { return found }
-        if (try? SiteStore(paths))?[.authority] != nil {
+        if (try? SiteRecordStore(paths))?[.authority] != nil {
             found.append(
                 "the key of the sites' private certificate authority, "
                     + "which its clients trust for every name: mesh site authority --replace"

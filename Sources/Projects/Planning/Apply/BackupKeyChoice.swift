@@ -37,7 +37,7 @@ struct BackupKeyChoice {
         let password: String? = before.flatMap { $0.password.isEmpty ? nil : $0.password }
         let known: String? = shared?.key ?? password ?? draft.textAnswer(.lastBackupKey(spec.volumes))
         let key: String = known ?? newKey()
-        let id: String = BackupSettings.id(ofKey: key)
+        let id: String = BackupSettings.keyFingerprint(of: key)
         spec.placement.data.backup?.keyID = id
         planned[id] = key
         var notice: String?

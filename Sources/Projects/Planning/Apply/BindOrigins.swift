@@ -9,7 +9,7 @@ import Placement
 import Workloads
 
 struct BindOrigins {
-    private let view: VolumeView
+    private let view: DomainVolumeView
     private let standing: [WorkloadName: WorkloadSpec]
 
     /// Maps each volume that backs a bind mount or an image's declared volume to a currently deployed mount of it.
@@ -54,7 +54,7 @@ struct BindOrigins {
     }
 
     /// Fills in the origins that are known before home hosts are chosen, and pins their volumes to those origin hosts.
-    mutating func resolveOrigins(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomes) {
+    mutating func resolveOrigins(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomeAssignments) {
         absent = Set(workloads.flatMap(\.spec.mounts).compactMap(\.origin?.path)).sorted().filter {
             !$0.isEmpty && !draft.exists($0)
         }
@@ -106,7 +106,9 @@ struct BindOrigins {
         owners?.hasUnknown == false && owners?.hosts[path] == nil
     }
 
-    private mutating func origin(of mount: Mount, in workload: AppliedWorkload, _ homes: inout VolumeHomes)
+    private mutating func origin(
+        of mount: Mount, in workload: AppliedWorkload, _ homes: inout VolumeHomeAssignments
+    )
         -> Mount
         .Origin?
     {
@@ -136,7 +138,7 @@ struct BindOrigins {
             }
             return origin
         }
-        let group: HomeGroup = homes.group(of: workload.specWithDataVolumes)
+        let group: HomeGroup = homes.homeGroup(of: workload.specWithDataVolumes)
         var host: String? = runningHost(of: mount, in: spec)
         if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
@@ -154,7 +156,7 @@ struct BindOrigins {
             return origin
         }
         origin?.host = host
-        let free: Bool = homes.hosts(of: group.volumes) == nil && !isStoredOnAnyHost(group.volumes)
+        let free: Bool = homes.commonHomeHosts(of: group.volumes) == nil && !isStoredOnAnyHost(group.volumes)
         homes.recordHome(mount.isBackedByImplicitVolume ? [volume] : free ? group.volumes : [], on: host)
         return origin
     }
@@ -212,17 +214,18 @@ struct BindOrigins {
     /// Chooses the origin host of a new bind mount. This is normally the applying host, or another host if only that one has the
     /// path. Returns nil to leave the origin undecided, for example if the placement conditions exclude the applying host.
     private mutating func chooseOriginHost(
-        of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomes
+        of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomeAssignments
     ) -> String? {
         guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
             spec.placement.conditions.allSatisfy(status.meets)
         else { return nil }
         guard !hasContent(mount, of: spec) else { return here }
         guard group.meetsConditions(status),
-            homes.project(of: spec.workload)?.meetsConditions(status) != false
+            homes.projectGroup(of: spec.workload)?.meetsConditions(status) != false
         else { return nil }
         let fixed: Set<String>? =
-            homes.hosts(of: group.volumes) ?? homes.projectHome(of: spec.workload, view).map { [$0] }
+            homes.commonHomeHosts(of: group.volumes)
+            ?? homes.projectHome(of: spec.workload, view).map { [$0] }
         if !draft.exists(path), !path.isWithin(path: spec.directory) {
             guard let owners = hosts(with: path) else { return nil }
             guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }

@@ -80,7 +80,8 @@ struct EditDelivery {
         draft.add(.deliverEdits(bind))
         if !edits.files.isEmpty {
             draft.plan.notes.append(
-                "note: delivering the edits of \(bind.paths(of: edits.files)) to \(bind.service)")
+                "note: delivering the edits of \(bind.abbreviatedPathList(of: edits.files)) to \(bind.service)"
+            )
         }
     }
 
@@ -107,7 +108,7 @@ struct EditDelivery {
         }
         if !edits.differing.isEmpty {
             lines.append(
-                "note: \(bind.paths(of: edits.differing)) differs from the files of \(bind.service), which the service,"
+                "note: \(bind.abbreviatedPathList(of: edits.differing)) differs from the files of \(bind.service), which the service,"
                     + " a restore or another checkout has changed; see mesh volume edits \(bind.volume)")
         }
         if edits.couldNotCompare {

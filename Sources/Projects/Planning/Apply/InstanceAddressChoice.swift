@@ -27,7 +27,7 @@ struct InstanceAddressChoice {
     mutating func assignAddressing(
         _ workload: inout AppliedWorkload, after former: WorkloadSpec?, in scope: OrderScope
     ) {
-        let hosts: [ViewedHost] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
+        let hosts: [HostStatusAndLiveness] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
         let isSeveral: Bool = workload.spec.placement.mayHaveSeveralInstances && !workload.spec.schedule.isSet
         // By default, a workload deployed by an earlier release keeps its shared address, which may be listed in a file such as

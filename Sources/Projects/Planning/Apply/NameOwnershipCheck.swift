@@ -51,7 +51,8 @@ struct NameOwnershipCheck {
             fix: "apply it again once more hosts are reachable (mesh ps --wide), or apply it on one of them")
     }
 
-    private func refusal(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost]) -> PlanRefusal
+    private func refusal(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness])
+        -> PlanRefusal
     {
         let own: [String] = works.map(\.workload).filter { facts.own.orders[$0] != nil }.map(\.description)
         let rest: String =
@@ -64,7 +65,9 @@ struct NameOwnershipCheck {
             fix: operatorAdvice(of: works, hosts) + rest)
     }
 
-    private func statusDescription(of work: PlacedWorkloadList.PlacedWorkload, _ hosts: [ViewedHost])
+    private func statusDescription(
+        of work: PlacedWorkloadList.PlacedWorkload, _ hosts: [HostStatusAndLiveness]
+    )
         -> String
     {
         let places: [String] = hosts.filter { host in
@@ -78,10 +81,12 @@ struct NameOwnershipCheck {
     }
 
     /// Returns advice that names a host from which these workloads can be changed.
-    private func operatorAdvice(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [ViewedHost])
+    private func operatorAdvice(
+        of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
+    )
         -> String
     {
-        let able: [ViewedHost] = hosts.filter { host in
+        let able: [HostStatusAndLiveness] = hosts.filter { host in
             works.allSatisfy { host.hostStatus.details.mayDeploy($0.workload) }
         }
         let key: String = "give this host an operator key: mesh trust operator-key"

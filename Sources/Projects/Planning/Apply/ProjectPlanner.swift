@@ -45,7 +45,7 @@ struct ProjectPlanner {
         draft.add(.project(.keepSources))
         try StaleDirectoryCheck(draft).validateMounts(of: workloads)
         BindDirectoryRetention(draft, isReceived: project.isReceived).retainDirectories(&workloads)
-        var homes: VolumeHomes = try findHomes(of: &workloads)
+        var homes: VolumeHomeAssignments = try findHomes(of: &workloads)
         guard draft.openQuestions.isEmpty else { return }
 
         let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
@@ -133,24 +133,25 @@ struct ProjectPlanner {
     }
 
     /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
-    private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomes {
+    private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomeAssignments
+    {
         func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
             workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
         }
         let works: [PlacedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
         let applied: [WorkloadSpec] = specs(of: workloads)
-        var homes = VolumeHomes(standing: works, applied: applied)
+        var homes = VolumeHomeAssignments(standing: works, applied: applied)
         if let domain = facts.domain {
-            homes.findProjects(besides: draft.domainSpecs, among: domain.view.hosts)
+            homes.findProjectGroups(deployedSpecs: draft.domainSpecs, hosts: domain.view.hosts)
         }
         if let domain = facts.domain, applied.contains(where: { !$0.mounts.isEmpty }) {
             var origins = BindOrigins(domain, applied: applied.map(\.workload), draft)
             try origins.validate(absorbed: project.absorbed)
             origins.resolveOrigins(&workloads, &homes)
-            homes.update(specs(of: workloads))
+            homes.updateAppliedSpecs(specs(of: workloads))
         }
         let volumes = Set(applied.flatMap(\.volumes))
-        for split in VolumeSplit.all(in: works) where volumes.contains(split.volume) {
+        for split in VolumeHomeConflict.conflicts(in: works) where volumes.contains(split.volume) {
             draft.plan.notes.append("warning: \(split.problem.what); \(split.problem.fix)")
         }
         return homes

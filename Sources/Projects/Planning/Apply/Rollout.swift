@@ -76,8 +76,8 @@ struct Rollout {
 
     /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so this function first
     /// chooses those hosts on copies of the specs.
-    mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomes) {
-        var (specs, trial): ([WorkloadSpec], VolumeHomes) = (applied, homes)
+    mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomeAssignments) {
+        var (specs, trial): ([WorkloadSpec], VolumeHomeAssignments) = (applied, homes)
         for index in specs.indices
         where specs[index].placement.data.isProtected || !specs[index].volumes.isEmpty {
             try? assignHomeHost(
@@ -86,7 +86,7 @@ struct Rollout {
         groupKeys = draft.groupKeys(with: specs)
     }
 
-    mutating func add(_ applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomes)
+    mutating func add(_ applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomeAssignments)
         throws(PlanRefusal)
     {
         var workload: AppliedWorkload = applied
@@ -191,13 +191,13 @@ struct Rollout {
     }
 
     private func assignHomeHost(
-        of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomes
+        of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomeAssignments
     )
         throws(PlanRefusal)
     {
         if spec.needsHome, let view = facts.domain?.view {
             if draft.defect == .choosesHomesByMember {
-                homes = VolumeHomes(standing: view.list.works, applied: [spec])
+                homes = VolumeHomeAssignments(standing: view.list.works, applied: [spec])
             }
             do throws(HomeHostSelector.Refusal) {
                 try HomeHostSelector(view).assignHome(&spec, former: old, &homes)
@@ -392,20 +392,21 @@ struct Rollout {
                     $0.host == group.home && $0.verdict == .refuses
                 }),
                 let next = try? HomeHostSelector(domain.view).chooseHost(
-                    for: HomeGroup(group.members.map(\.spec)), but: refused)
+                    for: HomeGroup(group.members.map(\.spec)), excluding: refused)
             else { return nil }
             return refused.contains(next) ? nil : next
         }
         // If the whole group can't move, because the rest of the project already has data on its home host, move only the
         // rejected part.
-        let groups: [VolumeGroup] = VolumeGroup.all(of: members) + VolumeGroup.parts(of: members)
+        let groups: [VolumeGroup] =
+            VolumeGroup.groups(of: members) + VolumeGroup.volumeSharingSubgroups(of: members)
         guard
             let (group, next) = groups.lazy.compactMap({ group in nextHome(of: group).map { (group, $0) } })
                 .first
         else { return }
         let orders: [PlannedOrder] = group.members.map { member in
             var spec: WorkloadSpec = member.spec
-            spec.setHome(to: next, among: domain.view.hosts)
+            spec.setHome(to: next, knownHosts: domain.view.hosts)
             BindOrigins.defaultOriginsToHome(&spec, after: group.home)
             return PlannedOrder(
                 spec.workload, .run(spec, isStopped: false, turn: member.turn),

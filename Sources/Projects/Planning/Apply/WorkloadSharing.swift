@@ -105,7 +105,7 @@ struct WorkloadSharing {
                 part.spec(continuing: part.spec.workload == spec.workload ? spec : nil))
             if adopted.needsHome {
                 adopted.placement.isExclusive = true
-                adopted.setHome(to: domain.localHostName, among: domain.view.hosts)
+                adopted.setHome(to: domain.localHostName, knownHosts: domain.view.hosts)
                 BindOrigins.defaultOriginsToHome(&adopted)
             }
             return PlannedOrder(

@@ -26,7 +26,7 @@ struct RemovalPlanner {
     private let names: [WorkloadName]
     private var facts: DomainFacts { draft.facts }
     private var namespace: String { names.first?.namespace ?? "" }
-    private var otherHosts: [ViewedHost] {
+    private var otherHosts: [HostStatusAndLiveness] {
         facts.domain?.view.hosts.filter { $0.hostStatus.host != facts.domain?.localHostName } ?? []
     }
 
@@ -99,7 +99,7 @@ struct RemovalPlanner {
 
     // MARK: Hosts
 
-    private func has(_ host: ViewedHost, anyOf volumes: [String]) -> Bool {
+    private func has(_ host: HostStatusAndLiveness, anyOf volumes: [String]) -> Bool {
         let status: HostStatus = host.hostStatus
         return !status.volumes.isDisjoint(with: volumes)
             || !status.details.volumeCopies(containing: volumes).isEmpty
@@ -109,7 +109,7 @@ struct RemovalPlanner {
     }
 
     /// Returns why `host` can't be asked to delete data and how to fix that, or nil if it can.
-    private func obstacle(at host: ViewedHost) -> (reason: String, fix: String)? {
+    private func obstacle(at host: HostStatusAndLiveness) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
         // Also check for a missing answer to the query about one-off runs, because a host that just became unreachable is still
         // listed as alive.

@@ -37,7 +37,7 @@ struct RollbackPlanner {
                     ? .report(name, OutcomeText("no earlier version, so nothing was rolled back", json: text))
                     : .fail(name, text, fix: "there is no version to roll back to"))
         }
-        draft.plan.notes += ProtectionLoss.all(from: draft.facts.specs, to: earlier).map(\.warning)
+        draft.plan.notes += VolumeProtectionLoss.losses(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false
         draft.addOrders(earlier.flatMap(orders), in: scope, isAtomic: true)
         for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
@@ -56,8 +56,8 @@ struct RollbackPlanner {
             }
         }
         let choice = HomeHostSelector(domain.view)
-        do throws(HomeHostSelector.Refusal) { return try choice.assignHome(returning: versions) } catch {
-            let refused: WorkloadSpec? = versions.first { (try? choice.assignHome(returning: [$0])) == nil }?
+        do throws(HomeHostSelector.Refusal) { return try choice.assignHomesForRollback(versions) } catch {
+            let refused: WorkloadSpec? = versions.first { (try? choice.assignHomesForRollback([$0])) == nil }?
                 .earlier
             throw .noHome(error, refused ?? first)
         }
@@ -78,7 +78,7 @@ struct RollbackPlanner {
     }
 }
 
-extension ProtectionLoss {
+extension VolumeProtectionLoss {
     package var warning: String {
         "warning: \(volume) loses its \(protections.map(\.rawValue).joined(separator: " and ")), since "
             + (isMounted

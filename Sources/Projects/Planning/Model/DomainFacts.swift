@@ -49,7 +49,7 @@ package struct DomainFacts {
 
 package struct ScopeFacts {
     package let scope: OrderScope
-    package let view: VolumeView
+    package let view: DomainVolumeView
     /// The deployment orders that contain a spec, by workload.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
@@ -58,7 +58,7 @@ package struct ScopeFacts {
     /// The workloads that still run under a deployment order issued by a host that has been removed.
     package let orphans: Set<WorkloadName>
 
-    package init(_ scope: OrderScope, _ view: VolumeView, orders: [WorkloadName: PlacementOrder]) {
+    package init(_ scope: OrderScope, _ view: DomainVolumeView, orders: [WorkloadName: PlacementOrder]) {
         self.scope = scope
         self.view = view
         self.orders = orders
@@ -76,7 +76,7 @@ package struct ScopeFacts {
     package static func empty(on host: String) -> ScopeFacts {
         var list = PlacedWorkloadList()
         list.host = host
-        return ScopeFacts(.host, VolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
+        return ScopeFacts(.host, DomainVolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
     }
 
     var localHostName: String { view.list.host }

@@ -61,17 +61,19 @@ final class PlanDraft {
         names(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
     }
 
-    /// Returns each workload's volume group key (see `ProjectGroups`), as it will be once `specs` have replaced the domain's
+    /// Returns each workload's volume group key (see `SnapshotGroupPlanner`), as it will be once `specs` have replaced the domain's
     /// current specs.
     func groupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
         let current: [WorkloadSpec] = domainSpecs
         let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
-        var keys: [WorkloadName: String] = ProjectGroups(among: facts.domain?.view.hosts ?? []).keys(
-            of: all.filter { !$0.placement.home.isEmpty })
+        var keys: [WorkloadName: String] = SnapshotGroupPlanner(among: facts.domain?.view.hosts ?? [])
+            .groupKeys(
+                for: all.filter { !$0.placement.home.isEmpty })
         // Keep the key of a workload whose home host is changing. A new key would reissue the workload's stale deployment order,
         // and the agent would then no longer detect and repair that order.
-        for spec in ProjectGroups.specsWithDividedHome(among: current) where keys[spec.workload] == "" {
+        for spec in SnapshotGroupPlanner.specsWithConflictingHomes(in: current)
+        where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
         }
         return keys

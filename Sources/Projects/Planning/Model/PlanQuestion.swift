@@ -87,7 +87,7 @@ package indirect enum PlanAnswer {
     case flag(Bool)
     case text(String?)
     case path(PathState)
-    case marks([DirectoryMark])
+    case marks([FormerVolumeEvidence])
     case edits(RelocatedBindMount.Edits)
     case pathOwners(PathOwners)
     /// The requested files, or empty if they are missing, unreadable or too large.

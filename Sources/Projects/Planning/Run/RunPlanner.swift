@@ -95,17 +95,17 @@ struct RunPlanner {
     /// Returns the remote host on which the service has to run, or nil to run it on this host.
     private func chooseRemoteHost() throws(PlanRefusal) -> HostStatus? {
         guard !intent.isLocal else { return nil }
-        let all: [ViewedHost] = facts.domain?.view.hosts ?? []
+        let all: [HostStatusAndLiveness] = facts.domain?.view.hosts ?? []
         let wanted: String? = intent.host?.lowercased()
         let here: String = facts.domain?.localHostName ?? facts.own.localHostName
-        let known: [ViewedHost] = all.filter { wanted == nil || $0.hostStatus.host == wanted }
+        let known: [HostStatusAndLiveness] = all.filter { wanted == nil || $0.hostStatus.host == wanted }
         if let wanted, wanted != here, known.isEmpty {
             let names: String = all.map(\.hostStatus.host).sorted().joined(separator: ", ")
             throw refusal(
                 "no host \"\(wanted)\" runs workloads in this domain",
                 fix: all.isEmpty ? "see mesh hosts" : "use one of: \(names)")
         }
-        func rank(_ host: ViewedHost) -> (Int, Int, String) {
+        func rank(_ host: HostStatusAndLiveness) -> (Int, Int, String) {
             (
                 host.hostStatus.host == here ? 0 : host.isAlive ? 1 : 2, runs(host) ? 0 : 1,
                 host.hostStatus.host
@@ -115,7 +115,7 @@ struct RunPlanner {
         let work: PlacedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
             $0.workload == name
         }
-        let able: [ViewedHost] = known.filter { host in
+        let able: [HostStatusAndLiveness] = known.filter { host in
             homes?.contains(host.hostStatus.host) ?? work.map { mayRun($0, on: host) } ?? false
         }
         guard let host = able.min(by: { rank($0) < rank($1) }), host.hostStatus.host != here else {
@@ -175,9 +175,9 @@ struct RunPlanner {
         return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
 
-    private func runs(_ host: ViewedHost) -> Bool { host.hostStatus.hasActiveInstance(name) }
+    private func runs(_ host: HostStatusAndLiveness) -> Bool { host.hostStatus.hasActiveInstance(name) }
 
-    private func mayRun(_ work: PlacedWorkloadList.PlacedWorkload, on host: ViewedHost) -> Bool {
+    private func mayRun(_ work: PlacedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness) -> Bool {
         let status: HostStatus = host.hostStatus
         guard work.homeHost.isEmpty || work.volumes.isEmpty else { return status.host == work.homeHost }
         return intent.host != nil || runs(host)

@@ -98,7 +98,7 @@ struct HostEligibilityCheck {
     }
 
     /// Returns a reason if the order refers to a previous machine with this host's name, so that the workload would start with an
-    /// empty volume. This is for orders of release 0.2.0, which don't identify their machine. `VolumeGate` checks later orders.
+    /// empty volume. This is for orders of release 0.2.0, which don't identify their machine. `VolumeStartCheck` checks later orders.
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),

@@ -126,7 +126,7 @@ extension PlacementContext {
             ?? false
     }
 
-    // MARK: Project files, which the agent fetches (`ProjectTransfer`)
+    // MARK: Project files, which the agent fetches (`ProjectArchiveTransfer`)
 
     /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
     /// the files captured by `mesh apply`.

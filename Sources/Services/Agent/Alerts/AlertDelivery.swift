@@ -20,7 +20,7 @@ package enum AlertDelivery {
     private static let connectSeconds = 3
 
     /// The entry point of the delivery process that the runner starts.
-    package static func run() -> Never {
+    package static func runDeliveryProcess() -> Never {
         let hex = getenv(AlertMessage.variable).map { String(cString: $0) } ?? ""
         unsetenv(AlertMessage.variable)
         guard let message = [UInt8](hex: hex).flatMap(AlertMessage.init(canonical:)) else { exit(64) }

@@ -17,7 +17,7 @@ struct AlertRequest {
     init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
         receiver = message.receiver
         title = isTest ? "mesh test alert" : Table.sanitized(message.title)
-        text = isTest ? "Alerts from \(message.sender) arrive here." : AlertRequest.text(of: message)
+        text = isTest ? "Alerts from \(message.sender) arrive here." : AlertRequest.bodyText(of: message)
         options = [
             ("url", receiver.address), ("proto", "=http,https,smtp,smtps"), ("noproxy", "*"),
             ("globoff", nil),
@@ -32,7 +32,7 @@ struct AlertRequest {
         switch receiver.form {
         case .mail: composeMail(message, at: now)
         case .ntfy:
-            post(text, as: "text/plain; charset=utf-8")
+            setPostBody(text, contentType: "text/plain; charset=utf-8")
             let headers = [
                 "Title: \(title)", "Priority: \(isAlarm ? "high" : "default")",
                 "Tags: \(isAlarm ? "warning" : "white_check_mark")",
@@ -41,18 +41,18 @@ struct AlertRequest {
         case .slack:
             let plain = "*\(title)*\n\(text)".replacing("&", with: "&amp;").replacing("<", with: "&lt;")
                 .replacing(">", with: "&gt;")
-            post(.object(["text": .text(plain)]))
+            setPostBody(.object(["text": .text(plain)]))
         case .discord:
-            post(
+            setPostBody(
                 .object([
                     "content": .text("**\(title)**\n\(text)"),
                     "allowed_mentions": .object(["parse": .list([])]),
                 ]))
         case .hook:
-            post(
+            setPostBody(
                 isTest
                     ? .object(["state": .text("test"), "title": .text(title), "text": .text(text)])
-                    : json(message))
+                    : webhookPayload(message))
         }
     }
 
@@ -65,7 +65,7 @@ struct AlertRequest {
         }.joined()
     }
 
-    private static func text(of message: AlertMessage) -> String {
+    private static func bodyText(of message: AlertMessage) -> String {
         let incident = message.incident
         let trouble = message.incident.trouble
         let lines: [String]
@@ -92,7 +92,7 @@ struct AlertRequest {
         return lines.map(Table.sanitized).joined(separator: "\n")
     }
 
-    private func json(_ message: AlertMessage) -> JSON {
+    private func webhookPayload(_ message: AlertMessage) -> JSON {
         message.incident.trouble.json.addingMembers([
             "id": .text(message.incident.id), "state": .text(message.isEnd ? "resolved" : "firing"),
             "title": .text(title),
@@ -102,9 +102,11 @@ struct AlertRequest {
         ])
     }
 
-    private mutating func post(_ json: JSON) { post("\(json)", as: "application/json") }
+    private mutating func setPostBody(_ json: JSON) {
+        setPostBody("\(json)", contentType: "application/json")
+    }
 
-    private mutating func post(_ content: String, as type: String) {
+    private mutating func setPostBody(_ content: String, contentType type: String) {
         body = content
         options += [
             ("data-binary", "@-"), ("header", "Content-Type: \(type)"), ("header", "Expect:"),
@@ -132,7 +134,8 @@ struct AlertRequest {
             [
                 "From: mesh <\(from)>", "To: \(receiver.recipients.joined(separator: ", "))",
                 "Subject: \(title)",
-                "Date: \(AlertRequest.date(now))", "Message-ID: <\(message.isEnd ? "end." : "")\(thread)>",
+                "Date: \(AlertRequest.rfc5322Date(now))",
+                "Message-ID: <\(message.isEnd ? "end." : "")\(thread)>",
                 "Auto-Submitted: auto-generated", "MIME-Version: 1.0",
                 "Content-Type: text/plain; charset=utf-8",
                 "Content-Transfer-Encoding: 8bit",
@@ -141,7 +144,7 @@ struct AlertRequest {
     }
 
     /// Formats a date according to RFC 5322.
-    private static func date(_ time: WallTime) -> String {
+    private static func rfc5322Date(_ time: WallTime) -> String {
         let date = WallTime.civilDate(daysSinceEpoch: time.seconds / 86_400)
         let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
         return

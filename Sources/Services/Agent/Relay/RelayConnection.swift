@@ -91,14 +91,14 @@ final class RelayConnection {
 
     /// Sets each side's epoll events: input if the other side has no pending bytes, and output if this side has some.
     func updateEpoll(_ epoll: Int32) {
-        func events(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
+        func wantedEpollEvents(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
             let reads = !side.hasEnded && other.waiting.isEmpty
             return (reads ? UInt32(MESH_READY_IN) : 0)
                 | (side.waiting.isEmpty ? 0 : UInt32(MESH_READY_OUT))
         }
-        RelayConnection.updateEpoll(epoll, &client, isConnected ? events(client, callee) : 0)
+        RelayConnection.updateEpoll(epoll, &client, isConnected ? wantedEpollEvents(client, callee) : 0)
         RelayConnection.updateEpoll(
-            epoll, &callee, isConnected ? events(callee, client) : UInt32(MESH_READY_OUT))
+            epoll, &callee, isConnected ? wantedEpollEvents(callee, client) : UInt32(MESH_READY_OUT))
     }
 
     private static func updateEpoll(_ epoll: Int32, _ side: inout RelaySide, _ events: UInt32) {

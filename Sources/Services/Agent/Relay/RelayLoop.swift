@@ -48,7 +48,7 @@ final class RelayLoop {
                 if entry.descriptor == channel {
                     guard receiveListener() else { return }
                 } else if callees[entry.descriptor] != nil {
-                    accept(entry.descriptor)
+                    acceptClients(entry.descriptor)
                 } else if let connection = connections[entry.descriptor] {
                     handleEvent(connection, entry)
                 }
@@ -91,14 +91,14 @@ final class RelayLoop {
         }
     }
 
-    private func accept(_ listener: Int32) {
+    private func acceptClients(_ listener: Int32) {
         for _ in 0..<RelayLoop.acceptsMaximum {
             guard connections.count / 2 < connectionsMaximum else { return setAccepting(false) }
             guard let (client, _) = Socket.accept(from: listener) else {
                 if [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(errno) { setAccepting(false) }
                 return
             }
-            guard dial(for: client, from: listener) else {
+            guard connectToCallee(for: client, from: listener) else {
                 close(client)
                 return setAccepting(false)
             }
@@ -107,7 +107,7 @@ final class RelayLoop {
 
     // MARK: Connections
 
-    private func dial(for client: Int32, from listener: Int32) -> Bool {
+    private func connectToCallee(for client: Int32, from listener: Int32) -> Bool {
         guard let address = callees[listener],
             let callee = Socket.make(address.socketFamily, isBlocking: false)
         else { return false }

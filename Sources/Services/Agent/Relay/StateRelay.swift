@@ -19,7 +19,7 @@ package enum StateRelay {
         }
         for target in targets.isEmpty ? ["state.mesh:6379"] : targets {
             guard let port = target.split(separator: ":").last.flatMap({ UInt16($0) }),
-                let listener = listener(port)
+                let listener = makeListener(onPort: port)
             else {
                 StandardError.write("cannot listen on the port of \(target): \(errorText(errno))\n")
                 exit(1)
@@ -36,7 +36,7 @@ package enum StateRelay {
     }
 
     /// Returns a listener on all addresses, including IPv6 if available.
-    private static func listener(_ port: UInt16) -> Int32? {
+    private static func makeListener(onPort port: UInt16) -> Int32? {
         for address in [IPAddress(high: 0, low: 0), IPAddress(v4: 0)] {
             let listener = Socket.listening(at: Endpoint(address, port), backlog: 1_024, isBlocking: false) {
                 Socket.set(.reuseAddress, on: $0)

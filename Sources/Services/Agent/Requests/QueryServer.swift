@@ -26,42 +26,42 @@ final class QueryServer {
         // Disable the timeout, because the peer may be blocked by a pager. If the peer is lost, the sidecar resets the connection.
         link.stream.setTimeout(seconds: 0)
         link.disablePeerLivenessCheck()
-        let reports = HostReports(paths: paths, covers: isAuthorized)
+        let reports = InspectionQueryHandler(paths: paths, covers: isAuthorized)
         switch query.kind {
         case .flows, .endedFlows, .refusals, .edges, .status, .ends, .processes:
-            try send(try reports.answer(query).bytes)
+            try send(try reports.response(to: query).bytes)
         case .logs:
             try HostLogs(try LogSelection(query.details), paths, covers: isAuthorized).serve(
-                send: send, pause: pause)
+                send: send, pause: sleepOrExitOnDisconnect)
         case .watch:
             var watch = FlowWatch(paths: paths, workload: query.name, covers: isAuthorized)
             while true {
-                try send(JSON.list(watch.records()).bytes)
-                try pause(milliseconds: 200)
+                try send(JSON.list(watch.readNewRecords()).bytes)
+                try sleepOrExitOnDisconnect(milliseconds: 200)
             }
         case .top:
-            var watch = TopWatch(paths: paths, workload: query.name, covers: isAuthorized)
+            var watch = TopSampler(paths: paths, workload: query.name, covers: isAuthorized)
             while true {
                 try send(try watch.sampleReport().bytes)
                 guard let interval = query.details["milliseconds"].integer else { break }
-                try pause(milliseconds: min(max(interval, 200), 3_600_000))
+                try sleepOrExitOnDisconnect(milliseconds: min(max(interval, 200), 3_600_000))
             }
-        case .exec, .run: try ProgramServer(query, self).run()
-        case .ports: try send(ClosedPorts.answer(query, from: link.peer.host, paths).bytes)
+        case .exec, .run: try RemoteExecServer(query, self).relayUntilExit()
+        case .ports: try send(ClosedPortCheck.answerPortsQuery(query, from: link.peer.host, paths).bytes)
         case .ownFiles:
             try send(
                 JSON.list(
                     ContainerLayerData.onThisHost(paths).filter { isAuthorized($0.workload) }.map(\.json)
                 ).bytes)
-        case .discard: try discard(try DataDiscardRequest(query))
+        case .discard: try discardWorkloadData(try DataDiscardRequest(query))
         case .runs: try send(try OneOffRunRecords(paths).handleQuery(query, mayOperate: isAuthorized).bytes)
-        case .upgrade: try upgrade(query)
+        case .upgrade: try serveUpgradeRequest(query)
         }
         try link.send(.done)
     }
 
     /// Discards workloads' data. Throws if the data belongs to, or is used by, a workload that the peer may not operate.
-    private func discard(_ data: DataDiscardRequest) throws {
+    private func discardWorkloadData(_ data: DataDiscardRequest) throws {
         let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
             $0.value.volumes.contains(where: data.volumes.contains)
         }.map(\.key)
@@ -71,7 +71,7 @@ final class QueryServer {
         AgentLog.write(
             "\(link.peer.host) discards data of \(data.owners.map(\.description).joined(separator: ", "))")
         let directories = MeshDirectories(runtimeDirectory: paths.runtime, stateDirectory: paths.state)
-        try send(JSON.list(try data.perform(directories).map(JSON.text)).bytes)
+        try send(JSON.list(try data.discardLocalData(directories).map(JSON.text)).bytes)
     }
 
     func isAuthorized(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
@@ -98,7 +98,7 @@ final class QueryServer {
     }
 
     /// Sleeps for `milliseconds`, and exits the process if the peer disconnects or sends anything.
-    func pause(milliseconds: Int) throws {
+    func sleepOrExitOnDisconnect(milliseconds: Int) throws {
         if Poll.wait(for: .input(link.stream.descriptor), milliseconds: milliseconds) == .ready { _exit(0) }
     }
 }

@@ -14,7 +14,7 @@ package final class RequestRouter {
     private let paths: MeshPaths
     /// The handler of volume requests. It is created lazily, because it requires the domain's state, and queries must work
     /// without that state.
-    private var volumes: VolumeRequests?
+    private var volumes: VolumeRequestHandler?
 
     /// Runs the handshake, and returns once the calling host is authenticated.
     package init(_ connection: Int32, _ paths: MeshPaths) throws {
@@ -42,46 +42,50 @@ package final class RequestRouter {
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
         // Handle the inventory request first, so that a host that has just booted can answer before it has the domain's state.
-        if request == .inventory { return .bytes(HostInventory.verifiedInventory(paths).encoded()) }
-        if let answer = try ProjectTransfer(paths).answer(request, over: link) { return answer }
-        let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
+        if request == .inventory { return .bytes(HostVolumeInventory.verifiedInventory(paths).encoded()) }
+        if let answer = try ProjectArchiveTransfer(paths).handleArchiveRequest(request, over: link) {
+            return answer
+        }
+        let volumes: VolumeRequestHandler = try self.volumes ?? VolumeRequestHandler(link, paths)
         self.volumes = volumes
         switch request {
         case .offer(let record, let digest, let processor): try volumes.receiveCopy(record, digest, processor)
         case .unchanged(let record, let digest):
-            return try volumes.confirmCopy(record, digest) ? .done : .more
+            return try volumes.confirmCopyUnchanged(record, digest) ? .done : .more
         case .renew(let volume, let host, let isLast, let wantsNotices, let workloads):
             return try TransferProgress.forwardNotices(to: link, if: wantsNotices) {
                 try volumes.updateCopies(
                     volumes.authorizedGroup(volume, isHome: true, workloads: workloads), host, isLast)
             }
-        case .prepare(let volume): try volumes.prepare(volumes.authorizedGroup(volume))
+        case .prepare(let volume): try volumes.prepareToRun(volumes.authorizedGroup(volume))
         case .adopt(let volume, let time, let isLoss):
             try volumes.adoptCopy(volumes.authorizedGroup(volume), time, isLoss)
         case .hold(let volume, let orders): try volumes.storeResumeOrders(orders, for: volume)
         case .drop(let volume, let lineages): try volumes.dropCopies(volume, lineages)
         case .accept(let volume, let acceptance):
-            try volumes.accept(volumes.authorizedGroup(volume), acceptance)
-        case .findPaths(let paths): return .bytes(try volumes.findPaths(paths))
+            try volumes.acceptCurrentData(volumes.authorizedGroup(volume), acceptance)
+        case .findPaths(let paths): return .bytes(try volumes.existenceFlags(forPaths: paths))
         case .returnToOrigin(let volume):
             return .bytes(
                 Array(
-                    OriginDirectory.restoreOriginalPaths(of: try volumes.authorizedGroup(volume), paths)
-                        .joined(
-                            separator: "\n"
-                        ).utf8))
+                    BindMountOriginDirectory.restoreOriginalPaths(
+                        of: try volumes.authorizedGroup(volume), paths
+                    )
+                    .joined(
+                        separator: "\n"
+                    ).utf8))
         case .useAside(let title):
-            return .bytes(Array(try volumes.restoreSetAside(title).joined(separator: "\n").utf8))
+            return .bytes(Array(try volumes.restoreSetAsideVolume(title).joined(separator: "\n").utf8))
         case .edits(let volume, let workload, let bytes):
-            return .bytes(try volumes.edit(volume, of: workload, bytes))
+            return .bytes(try volumes.applyFileEdits(to: volume, of: workload, bytes))
         case .log(let volume, let hasLineages):
-            try StoredPostgresLog.receive(volume, hasLineages: hasLineages, over: link, paths)
+            try StoredPostgresLog.receiveLogStream(volume, hasLineages: hasLineages, over: link, paths)
         case .key(let volume):
-            return try BackupKey.answer(
+            return try BackupKey.keyResponse(
                 to: link.peer, for: volumes.hosts.volumeGroup(withVolume: volume), paths)
         case .repository(let volume, let id):
             try HostedRepository.serve(volume, keyID: id, over: link, volumes.hosts)
-        case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
+        case .sites(let bytes): return try SiteRecordExchange.handleRequest(bytes, from: link.peer, paths)
         case .inventory, .query, .projectFiles, .offerFiles, .bytes, .done, .more, .morePages, .root, .pages,
             .expecting, .notice,
             .blocks, .renewed,

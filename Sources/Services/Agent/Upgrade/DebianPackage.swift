@@ -60,24 +60,26 @@ package struct DebianPackage: Equatable {
         // unfinished installation, which only dpkg can replace.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
         // Parse lines of the form `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`.
-        let lines: [[Substring]] = try satisfy(["--simulate"]).outputLines.map { $0.split(separator: " ") }
+        let lines: [[Substring]] = try runAptSatisfy(["--simulate"]).outputLines.map {
+            $0.split(separator: " ")
+        }
         return lines.filter { $0.count > 2 && $0[0] == "Inst" }.map { String($0[1]) }
     }
 
     /// Installs the missing dependencies. They are marked as automatic, so that `apt autoremove` removes them after a failed upgrade.
-    func addDependencies(say: (String) -> Void) throws(CommandError) {
+    func installDependencies(reportProgress say: (String) -> Void) throws(CommandError) {
         let missing: [String] = try missingDependencies()
         guard !missing.isEmpty else { return }
-        close(try Self.lock(say: say))
+        close(try Self.acquireDpkgLock(reportProgress: say))
         // Remember the manual packages, because `apt-get satisfy` marks all requested packages as manual, even those already installed.
         let chosen: [String] = try Self.run(["apt-mark", "showmanual"]).outputLines
-        _ = try satisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
+        _ = try runAptSatisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
         let marked = Set(try Self.run(["apt-mark", "showmanual"]).outputLines).subtracting(chosen)
         _ = try Self.run(["apt-mark", "auto"] + marked.sorted())
         say("installed \(missing.joined(separator: ", ")), which the package needs")
     }
 
-    private func satisfy(_ options: [String]) throws(CommandError) -> ExternalToolRun {
+    private func runAptSatisfy(_ options: [String]) throws(CommandError) -> ExternalToolRun {
         let run: ExternalToolRun = try Self.run(
             ["apt-get", "satisfy", "--quiet", "--yes", "--no-remove", "--no-install-recommends"] + options
                 + ["--", dependencies])
@@ -94,8 +96,8 @@ package struct DebianPackage: Equatable {
 
     /// Installs the package with dpkg. `MESH_UPGRADE` keeps the package's scripts from restarting anything, because `HostUpgrade`
     /// restarts the daemons after testing the release.
-    static func install(_ file: String, say: (String) -> Void) throws(CommandError) {
-        let lock: Int32 = try lock(say: say)
+    static func install(_ file: String, reportProgress say: (String) -> Void) throws(CommandError) {
+        let lock: Int32 = try acquireDpkgLock(reportProgress: say)
         defer { close(lock) }
         let run: ExternalToolRun = try run([
             "DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file,
@@ -107,7 +109,7 @@ package struct DebianPackage: Equatable {
     }
 
     /// Takes the lock that apt and unattended-upgrades hold while they work, and returns its descriptor. Waits up to 10 minutes.
-    private static func lock(say: (String) -> Void) throws(CommandError) -> Int32 {
+    private static func acquireDpkgLock(reportProgress say: (String) -> Void) throws(CommandError) -> Int32 {
         let file: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o640)
         guard file >= 0 else {
             throw CommandError("cannot open \(lockFile): \(errorText(errno))", fix: "upgrade as root")
@@ -122,7 +124,7 @@ package struct DebianPackage: Equatable {
 
     /// Repacks the installed files, scripts and control data into a package, because apt retains no copy of a package that was
     /// installed from a file.
-    static func packInstalled(into file: String) throws(CommandError) {
+    static func repackInstalledPackage(into file: String) throws(CommandError) {
         let tree: String = file + ".tree"
         _ = try? removeTree(tree)
         defer { _ = try? removeTree(tree) }

@@ -21,15 +21,15 @@ package final class HostUpgrade {
     private let request: UpgradeRequest
     private let directories: MeshDirectories
     private let paths: MeshPaths
-    private var installation: Installation
+    private var installation: InstalledRelease
     /// The release files that were needed, and so were transferred to this host.
     private var files: [ReleaseFile] = []
     /// The systemd unit that ran each daemon before the upgrade.
     private var units: [Controller.Daemon: String] = [:]
     /// The outdated sidecars that the last survey found.
-    private var sidecars: [RunningSidecar] = []
+    private var sidecars: [ReplaceableSidecar] = []
 
-    package static func runIfNamed(_ words: [String]) {
+    package static func runIfRequested(_ words: [String]) {
         guard words.count == 2, words[0] == subcommand else { return }
         // Move the lock from standard input to a close-on-exec descriptor, so that no program started here holds it.
         _ = mesh_close_range(3, .max)
@@ -46,40 +46,42 @@ package final class HostUpgrade {
         self.request = request
         self.directories = directories
         paths = directories.paths
-        installation = Installation(paths, for: request)
+        installation = InstalledRelease(paths, for: request)
     }
 
     // MARK: Reports
 
-    static func failure(_ failure: CommandError) -> JSON {
+    static func failureReport(_ failure: CommandError) -> JSON {
         .object(["end": .bool(true), "what": .text(failure.what), "fix": .text(failure.fix)])
     }
 
-    private func report(_ json: JSON) {
+    private func writeReport(_ json: JSON) {
         try? StandardOutput.write(json.addingMembers(["id": .text(request.id)]).bytes + [10])
     }
 
-    private func reportProgress(_ line: String) { report(.object(["line": .text(line)])) }
+    private func reportProgress(_ line: String) { writeReport(.object(["line": .text(line)])) }
 
     // MARK: Steps
 
     private func run() {
         let outcome: JSON
-        do { outcome = .object(["end": .bool(true), "leaders": .number(try upgrade())]) } catch {
-            outcome = HostUpgrade.failure(error)
+        do { outcome = .object(["end": .bool(true), "leaders": .number(try performAllSteps())]) } catch {
+            outcome = HostUpgrade.failureReport(error)
         }
         _ = try? removeTree(paths.nextReleaseDirectory)
-        report(outcome)
+        writeReport(outcome)
     }
 
     /// Runs all steps of the upgrade. Returns the number of sidecars that lead a strong state and still have to be replaced.
-    private func upgrade() throws(CommandError) -> Int {
-        files = try installation.neededFiles()
+    private func performAllSteps() throws(CommandError) -> Int {
+        files = try installation.filesToTransfer()
         var running: Set<Controller.Daemon> = []
         for daemon in Controller.Daemon.allCases {
-            guard let process = installation.process(of: HostUpgrade.file(of: daemon)) else { continue }
+            guard let process = installation.daemonProcessID(of: HostUpgrade.executable(of: daemon)) else {
+                continue
+            }
             running.insert(daemon)
-            units[daemon] = HostUpgrade.unit(of: process)
+            units[daemon] = HostUpgrade.systemdUnitName(of: process)
         }
         var controller = Controller(
             source: files.isEmpty ? .installed : files == [.package] ? .package : .executables,
@@ -108,26 +110,31 @@ package final class HostUpgrade {
     private func perform(_ step: Controller.Step, isGoingBack: Bool) throws -> Controller.Outcome {
         switch step {
         case .keepFormer: try savePreviousRelease()
-        case .addDependencies: try DebianPackage(file: nextPackage()).addDependencies(say: reportProgress)
-        case .tryNext: try ReleaseTrial(directory: unpackNext()).runIsolated(from: paths)
-        case .tryFormer: try ReleaseTrial(directory: paths.formerReleaseDirectory).runIsolated(from: paths)
-        case .install: try install()
-        case .tryInstalled: try ReleaseTrial(directory: installation.directory).runOnHost()
-        case .survey: return .surveyed(try survey())
+        case .addDependencies:
+            try DebianPackage(file: verifiedNewPackagePath()).installDependencies(
+                reportProgress: reportProgress)
+        case .tryNext: try ReleaseSmokeTest(directory: assembleNewRelease()).runIsolated(from: paths)
+        case .tryFormer:
+            try ReleaseSmokeTest(directory: paths.formerReleaseDirectory).runIsolated(from: paths)
+        case .install: try installNewRelease()
+        case .tryInstalled: try ReleaseSmokeTest(directory: installation.directory).runOnHost()
+        case .survey: return .surveyed(try findOutdatedProcesses())
         case .restart(let daemon): try restart(daemon)
         case .replaceSidecar(let index):
             let runs: Bool = try sidecars[index].replace(
                 waitSeconds: isGoingBack ? 0 : request.waitSeconds,
-                readySeconds: isGoingBack ? RunningSidecar.recoverySeconds : request.readySeconds)
+                readySeconds: isGoingBack ? ReplaceableSidecar.recoverySeconds : request.readySeconds)
             reportProgress(
                 runs
                     ? "replaced the sidecar of \(sidecars[index].name)"
                     : "\(sidecars[index].name) has already stopped")
         case .restoreExecutables: try restoreExecutables()
         case .start(let daemon):
-            if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
+            if installation.daemonProcessID(of: HostUpgrade.executable(of: daemon)) == nil {
+                try start(daemon)
+            }
         case .reviveSidecar(let index):
-            guard sidecars[index].revive() else {
+            guard sidecars[index].restartAfterRollback() else {
                 throw CommandError(
                     "cannot restart the sidecar of \(sidecars[index].name)", fix: "see mesh status")
             }
@@ -150,11 +157,11 @@ package final class HostUpgrade {
         var sources: [ReleaseFile: String] = [:]
         for file in ReleaseFile.executables { sources[file] = file.path(in: installation.directory) }
         // If the new release is already installed, copy the previous executables from the processes that still run them.
-        let own = try installation.survey().sidecars.first {
+        let own = try installation.findOutdatedProcesses().sidecars.first {
             $0.instance.directory.hasPrefix(paths.instancesDirectory + "/")
         }
         for (file, process) in [
-            (ReleaseFile.sidecar, own?.process), (.node, installation.process(of: .node)),
+            (ReleaseFile.sidecar, own?.process), (.node, installation.daemonProcessID(of: .node)),
         ] {
             guard !outdated.contains(file), let path = process.map({ "/proc/\($0)/exe" }),
                 installation.digests.digest(path).map({ $0 != request.digests[file] }) == true
@@ -166,12 +173,12 @@ package final class HostUpgrade {
         try ReleaseFile.copy(
             sources.filter { link($0.value, $0.key.path(in: directory)) != 0 }, to: directory)
         if files == [.package], DebianPackage.installed != nil {
-            try DebianPackage.packInstalled(into: ReleaseFile.package.path(in: directory))
+            try DebianPackage.repackInstalledPackage(into: ReleaseFile.package.path(in: directory))
         }
         try KeyFiles.replace(markFile, mark)
     }
 
-    private func nextPackage() throws(CommandError) -> String {
+    private func verifiedNewPackagePath() throws(CommandError) -> String {
         let path: String = ReleaseFile.package.path(in: paths.nextReleaseDirectory)
         guard installation.digests.digest(path) == request.digests[.package] else {
             throw CommandError("the package changed during the upgrade", fix: "try again")
@@ -181,19 +188,21 @@ package final class HostUpgrade {
 
     /// Adds the executables that weren't transferred to the next release's directory, and returns that directory. They come from
     /// the package, or else from the current installation.
-    private func unpackNext() throws -> String {
+    private func assembleNewRelease() throws -> String {
         let directory: String = paths.nextReleaseDirectory
-        let source = try ReleaseSource(files == [.package] ? nextPackage() : installation.directory, paths)
+        let source = try ReleaseSource(
+            files == [.package] ? verifiedNewPackagePath() : installation.directory, paths)
         for file in ReleaseFile.executables where !files.contains(file) {
-            try file.prepare(in: directory, digest: request.digests[file], source.chunkReader(of: [file]))
-            try file.commit(in: directory)
+            try file.writeTemporaryFile(
+                in: directory, digest: request.digests[file], source.chunkReader(of: [file]))
+            try file.moveIntoPlace(in: directory)
         }
         return directory
     }
 
-    private func install() throws {
+    private func installNewRelease() throws {
         if files == [.package] {
-            try DebianPackage.install(nextPackage(), say: reportProgress)
+            try DebianPackage.install(verifiedNewPackagePath(), reportProgress: reportProgress)
         } else {
             try copyOutdatedFiles(from: paths.nextReleaseDirectory)
         }
@@ -222,7 +231,7 @@ package final class HostUpgrade {
     private func restorePackage() throws(CommandError) {
         let path: String = ReleaseFile.package.path(in: paths.formerReleaseDirectory)
         if FileStatus(path) != nil {
-            try DebianPackage.install(path, say: reportProgress)
+            try DebianPackage.install(path, reportProgress: reportProgress)
         } else if DebianPackage.isOwnedByPackage(ReleaseFile.launcher.path(in: installation.directory)) {
             reportProgress("dpkg lists the new version until a package is installed again")
         }
@@ -230,11 +239,11 @@ package final class HostUpgrade {
 
     // MARK: Processes
 
-    private static func file(of daemon: Controller.Daemon) -> ReleaseFile {
+    private static func executable(of daemon: Controller.Daemon) -> ReleaseFile {
         daemon == .node ? .node : .runner
     }
 
-    private static func unit(of process: pid_t) -> String? {
+    private static func systemdUnitName(of process: pid_t) -> String? {
         let group = String(
             decoding: (try? FileContent.read("/proc/\(process)/cgroup", atMost: 4_096)) ?? [], as: UTF8.self)
         return ["mesh-node.service", "mesh-system.service", "mesh-runner.service"].first {
@@ -242,19 +251,19 @@ package final class HostUpgrade {
         }
     }
 
-    private func survey() throws -> Controller.Survey {
-        let survey: Installation.Survey = try installation.survey()
+    private func findOutdatedProcesses() throws -> Controller.OutdatedProcessSurvey {
+        let survey: InstalledRelease.OutdatedProcesses = try installation.findOutdatedProcesses()
         sidecars = survey.sidecars
         let outdated: [Controller.Daemon] =
             (survey.needsNewNode ? [.node] : []) + (survey.needsNewRunner ? [.runner] : [])
-        return Controller.Survey(outdated: Set(outdated), leads: sidecars.map(\.isStateLeader))
+        return Controller.OutdatedProcessSurvey(outdated: Set(outdated), leads: sidecars.map(\.isStateLeader))
     }
 
     private func restart(_ daemon: Controller.Daemon) throws {
-        let file: ReleaseFile = HostUpgrade.file(of: daemon)
+        let file: ReleaseFile = HostUpgrade.executable(of: daemon)
         let isLinked =
             daemon == .node && (try? RunningNodeClient(directories).status().neighbours > 0) == true
-        if let process = installation.process(of: file), !Installation.terminate(process) {
+        if let process = installation.daemonProcessID(of: file), !InstalledRelease.terminate(process) {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
@@ -274,7 +283,9 @@ package final class HostUpgrade {
             // systemd refuses to start a unit that has failed several times in a row.
             _ = unit.runSystemctl(["--quiet", "reset-failed", name])
             if unit.runSystemctl(["--quiet", "restart", name]) {
-                _ = waitUntil(seconds: 10) { installation.process(of: HostUpgrade.file(of: daemon)) != nil }
+                _ = waitUntil(seconds: 10) {
+                    installation.daemonProcessID(of: HostUpgrade.executable(of: daemon)) != nil
+                }
             }
         }
         if daemon == .node {

@@ -34,7 +34,7 @@ package struct ReleaseArchive {
     /// Returns whether another machine already has this release.
     ///
     /// - Parameter facts: the properties collected from that machine.
-    package func isInstalled(_ facts: [String: String]) -> Bool {
+    package func isInstalled(onMachineWith facts: [String: String]) -> Bool {
         guard let found = facts["digest"] else { return false }
         return found == digest || debianPackage.map { facts["package"] == "installed \($0.version)" } == true
     }
@@ -67,7 +67,7 @@ package struct ReleaseArchive {
     }
 
     /// Returns the path of the release file. If no package was given, the first call packs this installation.
-    package mutating func file() throws(CommandError) -> String {
+    package mutating func packedFilePath() throws(CommandError) -> String {
         if let packed { return packed }
         let path: String = scratch + "/release"
         if let prefix {
@@ -79,7 +79,7 @@ package struct ReleaseArchive {
                 throw CommandError("cannot archive \(prefix): \(run.lastFailure)", fix: "add --package FILE")
             }
         } else {
-            try DebianPackage.packInstalled(into: path)
+            try DebianPackage.repackInstalledPackage(into: path)
         }
         packed = path
         return path

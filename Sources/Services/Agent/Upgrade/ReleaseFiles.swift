@@ -23,10 +23,10 @@ package enum ReleaseFile: String, CaseIterable {
 
     func path(in directory: String) -> String { directory + "/" + rawValue }
 
-    /// Writes the file under a temporary name, from which `commit` moves it to its final path.
+    /// Writes the file under a temporary name, from which `moveIntoPlace` moves it to its final path.
     ///
     /// - Parameter next: returns the content in chunks, and an empty chunk at the end.
-    func prepare(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
+    func writeTemporaryFile(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
         let fresh = temporaryPath(in: directory)
         unlink(fresh)
         let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
@@ -53,7 +53,7 @@ package enum ReleaseFile: String, CaseIterable {
         }
     }
 
-    func commit(in directory: String) throws(CommandError) {
+    func moveIntoPlace(in directory: String) throws(CommandError) {
         guard DurableFileOperations.rename(temporaryPath(in: directory), to: path(in: directory)) else {
             throw writeError(in: directory)
         }
@@ -68,9 +68,9 @@ package enum ReleaseFile: String, CaseIterable {
         defer { for file in sources.keys { unlink(file.temporaryPath(in: directory)) } }
         for (file, path) in sources {
             let source = try OpenReleaseFile(path)
-            try file.prepare(in: directory, digest: digests[file], source.chunkReader())
+            try file.writeTemporaryFile(in: directory, digest: digests[file], source.chunkReader())
         }
-        for file in allCases where sources[file] != nil { try file.commit(in: directory) }
+        for file in allCases where sources[file] != nil { try file.moveIntoPlace(in: directory) }
     }
 
     static func removeAll(in directory: String) {
@@ -125,7 +125,7 @@ package final class OpenReleaseFile {
 }
 
 /// Hashes each file once, however many processes run it.
-final class FileDigests {
+final class FileDigestCache {
     private var known: [[Int]: String] = [:]
 
     /// Returns a file's SHA-256 in hexadecimal digits, or nil if it can't be read.
@@ -149,7 +149,7 @@ package struct ReleaseSource {
     /// - Parameter path: a Debian package, an unpacked archive, or the directory of the executables.
     package init(_ path: String, _ paths: MeshPaths) throws {
         guard FileStatus(path)?.isDirectory != true else {
-            try openExecutables(below: path, of: path)
+            try openExecutables(below: path, sourcePath: path)
             return
         }
         files[.package] = try OpenReleaseFile(path)
@@ -162,11 +162,11 @@ package struct ReleaseSource {
                 "cannot unpack \(path): \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
                 fix: "specify mesh's Debian package, or the directory of an unpacked archive")
         }
-        try openExecutables(below: directory, of: path)
+        try openExecutables(below: directory, sourcePath: path)
         debianPackage = try DebianPackage(file: path)
     }
 
-    private mutating func openExecutables(below top: String, of given: String) throws(CommandError) {
+    private mutating func openExecutables(below top: String, sourcePath given: String) throws(CommandError) {
         let directory = ["", "/bin", "/usr/bin", "/.build/release"].map { top + $0 }.first { directory in
             ReleaseFile.executables.allSatisfy { FileStatus($0.path(in: directory))?.isDirectory == false }
         }

@@ -21,28 +21,33 @@ package struct UpgradeService {
     private var lockFile: String { paths.runtime + "/upgrade.lock" }
     private var reportsFile: String { paths.runtime + "/upgrade.reports" }
 
-    package func answer(_ request: UpgradeRequest, pieces: () throws -> [UInt8], send: (JSON) throws -> Void)
+    package func handleRequest(
+        _ request: UpgradeRequest, nextChunk pieces: () throws -> [UInt8], send: (JSON) throws -> Void
+    )
         throws
     {
         switch request.step {
-        case .plan: try send(try Installation(paths, for: request).plan(request.waitSeconds))
+        case .plan:
+            try send(
+                try InstalledRelease(paths, for: request).upgradePlanJSON(waitSeconds: request.waitSeconds))
         case .receive:
-            let lock = try lock()
+            let lock = try acquireUpgradeLock()
             defer { close(lock) }
             try KeyFiles.makeDirectory(paths.nextReleaseDirectory)
             ReleaseFile.removeAll(in: paths.nextReleaseDirectory)
             for file in request.files {
-                try file.prepare(in: paths.nextReleaseDirectory, digest: request.digests[file], pieces)
-                try file.commit(in: paths.nextReleaseDirectory)
+                try file.writeTemporaryFile(
+                    in: paths.nextReleaseDirectory, digest: request.digests[file], pieces)
+                try file.moveIntoPlace(in: paths.nextReleaseDirectory)
             }
-        case .start: try start(request)
+        case .start: try spawnUpgradeProcess(request)
         case .follow: try streamReports(request, send)
         }
     }
 
-    private func lock() throws(CommandError) -> Int32 {
+    private func acquireUpgradeLock() throws(CommandError) -> Int32 {
         try KeyFiles.makeDirectory(paths.runtime)
-        let lock = try create(lockFile)
+        let lock = try openForAppending(lockFile)
         // Retry briefly, because the previous upgrade may have only just reported its end and still hold the lock.
         for _ in 0..<200 {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
@@ -52,7 +57,7 @@ package struct UpgradeService {
         throw CommandError("another upgrade is in progress", fix: "try again when it finishes")
     }
 
-    private func create(_ path: String) throws(CommandError) -> Int32 {
+    private func openForAppending(_ path: String) throws(CommandError) -> Int32 {
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
             throw CommandError("cannot create \(path): \(errorText(errno))", fix: "check that directory")
@@ -60,11 +65,11 @@ package struct UpgradeService {
         return file
     }
 
-    private func start(_ request: UpgradeRequest) throws {
-        let lock = try lock()
+    private func spawnUpgradeProcess(_ request: UpgradeRequest) throws {
+        let lock = try acquireUpgradeLock()
         defer { close(lock) }
         unlink(reportsFile)
-        let reports = try create(reportsFile)
+        let reports = try openForAppending(reportsFile)
         defer { close(reports) }
         let program = ReleaseFile.command.path(in: ProgramSearch.ownDirectory)
         var start = ChildProcess(
@@ -101,7 +106,7 @@ package struct UpgradeService {
             if reports.last?["end"].bool == true { return }
             guard !isOver else {
                 return try send(
-                    HostUpgrade.failure(
+                    HostUpgrade.failureReport(
                         CommandError("the upgrade was interrupted", fix: "run this command again")))
             }
             if MonotonicTime.millisecondsExcludingSuspend() - sentAt > 1_000 {
@@ -116,10 +121,10 @@ package struct UpgradeService {
 extension QueryServer {
     /// Serves an upgrade request. The peer's operator key must cover all workloads, because new executables can do anything in
     /// this host's name.
-    func upgrade(_ query: HostQuery) throws {
+    func serveUpgradeRequest(_ query: HostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw unauthorizedError(of: "*/*") }
-        try UpgradeService(paths: paths).answer(
-            try UpgradeRequest(query.details), pieces: { try link.receiveBytesResponse(within: 60) },
+        try UpgradeService(paths: paths).handleRequest(
+            try UpgradeRequest(query.details), nextChunk: { try link.receiveBytesResponse(within: 60) },
             send: { try send($0.bytes) })
     }
 }

@@ -11,14 +11,14 @@
 import HostSupport
 
 package struct EdgeGraph {
-    let edges: [Edge]
+    let edges: [ConnectionEdge]
     /// The distinct identities of the graph's nodes.
     private let names: [String]
     private let outside: Set<String>
     /// For each edge, the indices of its two nodes in `names`.
     private let ends: [(from: Int, to: Int)]
 
-    package init(_ edges: [Edge]) {
+    package init(_ edges: [ConnectionEdge]) {
         self.edges = edges
         var seen: [String: Int] = [:]
         var names: [String] = []
@@ -42,7 +42,7 @@ package struct EdgeGraph {
         for name in names {
             let shape = outside.contains(name) ? ", style=dashed" : ""
             text +=
-                "  \(EdgeGraph.dotQuoted(name)) [label=\(EdgeGraph.dotQuoted(Edge.name(name)))\(shape)];\n"
+                "  \(EdgeGraph.dotQuoted(name)) [label=\(EdgeGraph.dotQuoted(ConnectionEdge.displayName(ofIdentity: name)))\(shape)];\n"
         }
         for edge in edges {
             let colour = edge.isOnlyDenied ? ", color=red, style=dashed" : ""
@@ -74,7 +74,7 @@ package struct EdgeGraph {
     private static let characterWidth = 8
 
     /// Returns each node's column: the length of the longest path to it, ignoring the edges that close a cycle.
-    private func columns() -> [Int] {
+    private func nodeColumns() -> [Int] {
         var callees = [[Int]](repeating: [], count: names.count)
         var isCalled = [Bool](repeating: false, count: names.count)
         for (from, to) in ends where from != to {
@@ -83,7 +83,7 @@ package struct EdgeGraph {
         }
         // Start at nodes without callers. Nodes that are reachable only from a cycle follow, in the order of `names`.
         let roots = names.indices.filter { !isCalled[$0] } + names.indices.filter { isCalled[$0] }
-        let (order, closing) = EdgeGraph.walk(callees, from: roots)
+        let (order, closing) = EdgeGraph.depthFirstSearch(callees, from: roots)
         var column = [Int](repeating: 0, count: names.count)
         for node in order {
             for (index, callee) in callees[node].enumerated() where !closing[node].contains(index) {
@@ -94,7 +94,9 @@ package struct EdgeGraph {
     }
 
     /// A depth-first walk. Returns the nodes in topological order, and for each node the indices of its back edges.
-    private static func walk(_ callees: [[Int]], from roots: [Int]) -> (order: [Int], closing: [Set<Int>]) {
+    private static func depthFirstSearch(_ callees: [[Int]], from roots: [Int]) -> (
+        order: [Int], closing: [Set<Int>]
+    ) {
         enum State { case new, open, done }
         var state = [State](repeating: .new, count: callees.count)
         var closing = [Set<Int>](repeating: [], count: callees.count)
@@ -133,17 +135,17 @@ package struct EdgeGraph {
         var rows = [Double](repeating: 0, count: names.count)
         var members = [[Int]](repeating: [], count: (columns.max() ?? -1) + 1)
         for node in names.indices { members[columns[node]].append(node) }
-        func place(_ column: Int) {
+        func assignRows(_ column: Int) {
             for (row, node) in members[column].enumerated() { rows[node] = Double(row) }
         }
-        for column in members.indices { place(column) }
+        for column in members.indices { assignRows(column) }
         for sweep in [Array(members.indices), members.indices.reversed(), Array(members.indices)] {
             for column in sweep {
                 let heights = rows.indices.map { node in
                     columns[node] == column ? EdgeGraph.mean(neighbours[node].map { rows[$0] }) : nil
                 }
                 members[column].sort { (heights[$0] ?? rows[$0], $0) < (heights[$1] ?? rows[$1], $1) }
-                place(column)
+                assignRows(column)
             }
         }
         return members
@@ -153,24 +155,24 @@ package struct EdgeGraph {
         values.isEmpty ? nil : values.reduce(0, +) / Double(values.count)
     }
 
-    private func boxes() -> [Box] {
-        let columns = columns()
+    private func layOutBoxes() -> [Box] {
+        let columns = nodeColumns()
         var boxes = [Box](repeating: Box(x: 0, y: 0, width: 0), count: names.count)
         var x = EdgeGraph.margin
         for (column, nodes) in orderedColumns(columns).enumerated() {
-            let characters = nodes.map { Edge.name(names[$0]).count }.max() ?? 0
+            let characters = nodes.map { ConnectionEdge.displayName(ofIdentity: names[$0]).count }.max() ?? 0
             let width = characters * EdgeGraph.characterWidth + 24
             for (row, node) in nodes.enumerated() {
                 boxes[node] = Box(
                     x: x, y: EdgeGraph.margin + row * EdgeGraph.rowHeight, width: width)
             }
-            x += width + gap(after: column, columns)
+            x += width + gapWidth(afterColumn: column, columns)
         }
         return boxes
     }
 
     /// Returns the width of the gap after a column, which must fit the labels of the edges that leave it.
-    private func gap(after column: Int, _ columns: [Int]) -> Int {
+    private func gapWidth(afterColumn column: Int, _ columns: [Int]) -> Int {
         let labels = zip(edges, ends).filter { columns[$0.1.from] == column }.map(\.0.label.count)
         return 60 + (labels.max() ?? 0) * 6
     }
@@ -178,7 +180,7 @@ package struct EdgeGraph {
     // MARK: SVG
 
     package var svg: String {
-        let boxes = boxes()
+        let boxes = layOutBoxes()
         let right = boxes.map { $0.x + $0.width }.max() ?? 0
         let bottom = boxes.map { $0.y + EdgeGraph.boxHeight }.max() ?? 0
         let width = max(360, right + EdgeGraph.margin)
@@ -199,24 +201,24 @@ package struct EdgeGraph {
 
             """
         if edges.isEmpty { text += "<text x=\"40\" y=\"60\">No flows recorded.</text>\n" }
-        var labels = LabelRows()
+        var labels = LabelPlacer()
         var texts = ""
         var parallels: [String: Int] = [:]
         for (edge, (from, to)) in zip(edges, ends) {
             let number = parallels["\(from) \(to)", default: 0]
             parallels["\(from) \(to)"] = number + 1
-            let (path, middle) = EdgeGraph.curve(boxes[from], boxes[to], number)
-            text += EdgeGraph.drawing(of: edge, path)
+            let (path, middle) = EdgeGraph.edgeCurve(boxes[from], boxes[to], number)
+            text += EdgeGraph.svgPath(for: edge, path)
             let half = edge.label.count * 3 + 4
-            let row = labels.place(middle.x - half..<middle.x + half, at: middle.y)
-            texts += EdgeGraph.drawing(ofLabel: edge, middle.x, row)
+            let row = labels.reserveRow(spanning: middle.x - half..<middle.x + half, near: middle.y)
+            texts += EdgeGraph.svgLabel(for: edge, middle.x, row)
         }
         for (name, box) in zip(names, boxes) {
             let style = outside.contains(name) ? "box outside" : "box"
             text += """
-                <g><title>\(EdgeGraph.escaped(name))</title><rect class="\(style)" x="\(box.x)" y="\(box.y)" \
+                <g><title>\(EdgeGraph.xmlEscaped(name))</title><rect class="\(style)" x="\(box.x)" y="\(box.y)" \
                 width="\(box.width)" height="\(boxHeightText)" rx="6"/><text x="\(box.x + box.width / 2)" \
-                y="\(box.middle + 4)" text-anchor="middle">\(EdgeGraph.escaped(Edge.name(name)))</text></g>
+                y="\(box.middle + 4)" text-anchor="middle">\(EdgeGraph.xmlEscaped(ConnectionEdge.displayName(ofIdentity: name)))</text></g>
 
                 """
         }
@@ -228,7 +230,7 @@ package struct EdgeGraph {
     /// Returns an edge's SVG path, and the preferred position of its label.
     ///
     /// - Parameter number: how many edges between the same two nodes were drawn before.
-    private static func curve(_ from: Box, _ to: Box, _ number: Int) -> (
+    private static func edgeCurve(_ from: Box, _ to: Box, _ number: Int) -> (
         path: String, middle: (x: Int, y: Int)
     ) {
         let shift = number * 16
@@ -255,25 +257,27 @@ package struct EdgeGraph {
         )
     }
 
-    private static func drawing(of edge: Edge, _ path: String) -> String {
-        let title = escaped("\(Edge.name(edge.source)) -> \(Edge.name(edge.destination)): \(edge.label)")
+    private static func svgPath(for edge: ConnectionEdge, _ path: String) -> String {
+        let title = xmlEscaped(
+            "\(ConnectionEdge.displayName(ofIdentity: edge.source)) -> \(ConnectionEdge.displayName(ofIdentity: edge.destination)): \(edge.label)"
+        )
         return """
             <path class="\(edge.isOnlyDenied ? "edge denied" : "edge")" d="\(path)" \
-            stroke-width="\(thickness(edge))" marker-end="url(#end)"><title>\(title)</title></path>
+            stroke-width="\(strokeWidth(edge))" marker-end="url(#end)"><title>\(title)</title></path>
 
             """
     }
 
-    private static func drawing(ofLabel edge: Edge, _ x: Int, _ y: Int) -> String {
+    private static func svgLabel(for edge: ConnectionEdge, _ x: Int, _ y: Int) -> String {
         """
         <text class="\(edge.isOnlyDenied ? "label no" : "label")" x="\(x)" y="\(y)" \
-        text-anchor="middle">\(escaped(edge.label))</text>
+        text-anchor="middle">\(xmlEscaped(edge.label))</text>
 
         """
     }
 
     /// Returns an edge's stroke width, from 1 to 5, by the logarithm of its byte count.
-    private static func thickness(_ edge: Edge) -> Int {
+    private static func strokeWidth(_ edge: ConnectionEdge) -> Int {
         var bytes = max(edge.bytesToCallee, edge.bytesToCaller)
         var thickness = 1
         while bytes >= 100_000, thickness < 5 {
@@ -284,7 +288,7 @@ package struct EdgeGraph {
     }
 
     /// Escapes text for XML 1.0, and replaces control characters, most of which XML forbids.
-    static func escaped(_ text: String) -> String {
+    static func xmlEscaped(_ text: String) -> String {
         Table.sanitized(text).map { character in
             switch character {
             case "&": "&amp;"
@@ -299,20 +303,20 @@ package struct EdgeGraph {
 }
 
 /// Prevents labels from overlapping, by placing each in a row where its horizontal range is free.
-private struct LabelRows {
+private struct LabelPlacer {
     private var taken: [Int: [Range<Int>]] = [:]
     private static let rowHeight = 12
     private static let baseline = 9
 
     /// Reserves the horizontal range `width` in the free row nearest to `height`, and returns that row's y coordinate. Returns
     /// `height` if no row within 19 rows is free.
-    mutating func place(_ width: Range<Int>, at height: Int) -> Int {
-        let wanted = height / LabelRows.rowHeight
+    mutating func reserveRow(spanning width: Range<Int>, near height: Int) -> Int {
+        let wanted = height / LabelPlacer.rowHeight
         for distance in 0..<20 {
             for row in [wanted + distance, wanted - distance]
             where row > 0 && !(taken[row]?.contains { $0.overlaps(width) } ?? false) {
                 taken[row, default: []].append(width)
-                return row * LabelRows.rowHeight + LabelRows.baseline
+                return row * LabelPlacer.rowHeight + LabelPlacer.baseline
             }
         }
         return height

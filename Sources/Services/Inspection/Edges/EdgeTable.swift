@@ -7,20 +7,20 @@ import HostClient
 import HostSupport
 import Identity
 
-package struct Edge {
+package struct ConnectionEdge {
     package let source: String
     package let destination: String
     /// Whether the destination is an address outside the mesh.
     package let isOutside: Bool
     package let port: Int
     package let flowProtocol: String
-    fileprivate(set) var atCaller = Tally()
-    fileprivate(set) var atCallee = Tally()
+    fileprivate(set) var atCaller = FlowCounts()
+    fileprivate(set) var atCallee = FlowCounts()
     /// The time of the newest record.
     package fileprivate(set) var last = ""
 
     /// The counts that one end reports.
-    struct Tally {
+    struct FlowCounts {
         fileprivate(set) var opened = 0
         fileprivate(set) var closed = 0
         fileprivate(set) var live = 0
@@ -35,16 +35,18 @@ package struct Edge {
         var isEmpty: Bool { flows == 0 && refused == 0 && denied == 0 }
     }
 
-    private func larger(_ value: (Tally) -> Int) -> Int { max(value(atCaller), value(atCallee)) }
+    private func maximumOfBothEnds(_ value: (FlowCounts) -> Int) -> Int {
+        max(value(atCaller), value(atCallee))
+    }
 
-    package var flows: Int { larger(\.flows) }
-    package var open: Int { larger(\.live) }
+    package var flows: Int { maximumOfBothEnds(\.flows) }
+    package var open: Int { maximumOfBothEnds(\.live) }
     /// The number of flows that were allowed but couldn't be opened.
-    package var refused: Int { larger(\.refused) }
+    package var refused: Int { maximumOfBothEnds(\.refused) }
     /// The number of denials by a rule: one per session and decision, or one per attempt to leave the mesh.
-    package var denied: Int { larger(\.denied) }
-    package var bytesToCallee: Int { larger(\.toCallee) }
-    package var bytesToCaller: Int { larger(\.toCaller) }
+    package var denied: Int { maximumOfBothEnds(\.denied) }
+    package var bytesToCallee: Int { maximumOfBothEnds(\.toCallee) }
+    package var bytesToCaller: Int { maximumOfBothEnds(\.toCaller) }
 
     package var seenBy: [String] {
         (atCaller.isEmpty ? [] : ["caller"]) + (atCallee.isEmpty ? [] : ["callee"])
@@ -56,7 +58,7 @@ package struct Edge {
 
 package struct EdgeTable {
     private var positions: [Key: Int] = [:]
-    private var edges: [Edge] = []
+    private var edges: [ConnectionEdge] = []
     /// The current line's key, retained to reuse its storage.
     private var key = Key()
     /// The number of records that were dropped because the table was full.
@@ -79,7 +81,7 @@ package struct EdgeTable {
     }
 
     /// The edges, sorted by caller, callee and port.
-    package var sorted: [Edge] {
+    package var sorted: [ConnectionEdge] {
         edges.sorted {
             ($0.source, $0.destination, $0.port, $0.flowProtocol)
                 < ($1.source, $1.destination, $1.port, $1.flowProtocol)
@@ -89,20 +91,20 @@ package struct EdgeTable {
     /// Adds one record line to the table.
     ///
     /// - Parameter isLive: whether the line comes from an admin socket, and describes an open flow with its bytes so far.
-    mutating func add(_ bytes: UnsafeRawBufferPointer, isLive: Bool = false) {
+    mutating func addRecordLine(_ bytes: UnsafeRawBufferPointer, isLive: Bool = false) {
         guard let line = RecordLine(bytes) else {
             if RecordLine.isMetadata(bytes) { return }
             unreadable += 1
             return
         }
-        guard let position = position(of: line) else { return }
+        guard let position = findOrAddEdge(for: line) else { return }
         let isCaller = line.isEqual(line.direction, "outbound")
-        let sent = line.number(line.sent)
-        let received = line.number(line.received)
-        func count(_ tally: inout Edge.Tally) {
+        let sent = line.parseNumber(line.sent)
+        let received = line.parseNumber(line.received)
+        func updateCounts(_ tally: inout ConnectionEdge.FlowCounts) {
             func addBytes() {
-                tally.toCallee = EdgeTable.sum(tally.toCallee, isCaller ? sent : received)
-                tally.toCaller = EdgeTable.sum(tally.toCaller, isCaller ? received : sent)
+                tally.toCallee = EdgeTable.saturatingSum(tally.toCallee, isCaller ? sent : received)
+                tally.toCaller = EdgeTable.saturatingSum(tally.toCaller, isCaller ? received : sent)
             }
             if isLive {
                 tally.live += 1
@@ -118,43 +120,47 @@ package struct EdgeTable {
                 tally.refused += 1
             }
         }
-        if isCaller { count(&edges[position].atCaller) } else { count(&edges[position].atCallee) }
+        if isCaller {
+            updateCounts(&edges[position].atCaller)
+        } else {
+            updateCounts(&edges[position].atCallee)
+        }
         let time = line.text(line.time)
         if time > edges[position].last { edges[position].last = time }
     }
 
     /// Returns the index of the line's edge, adding the edge if needed. If the table is full, counts the line as omitted and
     /// returns nil.
-    private mutating func position(of line: RecordLine) -> Int? {
+    private mutating func findOrAddEdge(for line: RecordLine) -> Int? {
         let isOutside = line.destination.isEmpty
-        let destination = isOutside ? EdgeTable.host(line) : line.destination
+        let destination = isOutside ? EdgeTable.destinationHostRange(line) : line.destination
         key.bytes.removeAll(keepingCapacity: true)
-        line.append(line.source, to: &key.bytes)
-        line.append(destination, to: &key.bytes)
-        line.append(line.port, to: &key.bytes)
-        line.append(line.flowProtocol, to: &key.bytes)
+        line.appendBytes(line.source, to: &key.bytes)
+        line.appendBytes(destination, to: &key.bytes)
+        line.appendBytes(line.port, to: &key.bytes)
+        line.appendBytes(line.flowProtocol, to: &key.bytes)
         if let position = positions[key] { return position }
         guard edges.count < EdgeTable.edgesMaximum else {
             omitted += 1
             return nil
         }
         edges.append(
-            Edge(
+            ConnectionEdge(
                 source: line.text(line.source), destination: line.text(destination), isOutside: isOutside,
-                port: line.number(line.port), flowProtocol: line.text(line.flowProtocol)))
+                port: line.parseNumber(line.port), flowProtocol: line.text(line.flowProtocol)))
         positions[key] = edges.count - 1
         return edges.count - 1
     }
 
     /// Returns the byte range of the destination address without its port.
-    private static func host(_ line: RecordLine) -> Range<Int> {
+    private static func destinationHostRange(_ line: RecordLine) -> Range<Int> {
         let range = line.destinationAddress
         let colon = line.bytes[range].lastIndex(of: UInt8(ascii: ":")) ?? range.upperBound
         return range.lowerBound..<colon
     }
 
     /// Adds two counts, saturating at `Int.max`.
-    fileprivate static func sum(_ left: Int, _ right: Int) -> Int {
+    fileprivate static func saturatingSum(_ left: Int, _ right: Int) -> Int {
         let (sum, over) = left.addingReportingOverflow(right)
         return over ? Int.max : sum
     }
@@ -164,56 +170,56 @@ package struct EdgeTable {
 
 extension EdgeTable {
     var report: JSON {
-        func numbers(_ tally: Edge.Tally) -> JSON {
-            .list(Edge.Tally.counts.map { .number(tally[keyPath: $0]) })
+        func countsJSON(_ tally: ConnectionEdge.FlowCounts) -> JSON {
+            .list(ConnectionEdge.FlowCounts.counts.map { .number(tally[keyPath: $0]) })
         }
         let list = edges.map { edge in
             JSON.object([
                 "from": .text(edge.source), "to": .text(edge.destination), "outside": .bool(edge.isOutside),
                 "port": .number(edge.port), "protocol": .text(edge.flowProtocol), "last": .text(edge.last),
-                "caller": numbers(edge.atCaller), "callee": numbers(edge.atCallee),
+                "caller": countsJSON(edge.atCaller), "callee": countsJSON(edge.atCallee),
             ])
         }
         return .object(["edges": .list(list), "omitted": .number(omitted), "unreadable": .number(unreadable)])
     }
 
     /// Merges one host's report into a table that is built from reports only.
-    package mutating func add(report: JSON) {
-        omitted = EdgeTable.sum(omitted, report["omitted"].integer ?? 0)
-        unreadable = EdgeTable.sum(unreadable, report["unreadable"].integer ?? 0)
+    package mutating func merge(report: JSON) {
+        omitted = EdgeTable.saturatingSum(omitted, report["omitted"].integer ?? 0)
+        unreadable = EdgeTable.saturatingSum(unreadable, report["unreadable"].integer ?? 0)
         for told in report["edges"].list {
             let key = Key(bytes: JSON.list([told["from"], told["to"], told["port"], told["protocol"]]).bytes)
             let position = positions[key] ?? edges.count
             if position == edges.count {
                 positions[key] = position
                 edges.append(
-                    Edge(
+                    ConnectionEdge(
                         source: told["from"].text ?? "", destination: told["to"].text ?? "",
                         isOutside: told["outside"].bool == true, port: told["port"].integer ?? 0,
                         flowProtocol: told["protocol"].text ?? ""))
             }
             edges[position].last = max(edges[position].last, told["last"].text ?? "")
-            edges[position].atCaller.add(told["caller"].list)
-            edges[position].atCallee.add(told["callee"].list)
+            edges[position].atCaller.addCounts(told["caller"].list)
+            edges[position].atCallee.addCounts(told["callee"].list)
         }
     }
 }
 
-extension Edge.Tally {
-    fileprivate static var counts: [WritableKeyPath<Edge.Tally, Int>] {
+extension ConnectionEdge.FlowCounts {
+    fileprivate static var counts: [WritableKeyPath<ConnectionEdge.FlowCounts, Int>] {
         [\.opened, \.closed, \.live, \.refused, \.denied, \.toCallee, \.toCaller]
     }
 
-    fileprivate mutating func add(_ numbers: [JSON]) {
-        for (count, number) in zip(Edge.Tally.counts, numbers) {
-            self[keyPath: count] = EdgeTable.sum(self[keyPath: count], max(0, number.integer ?? 0))
+    fileprivate mutating func addCounts(_ numbers: [JSON]) {
+        for (count, number) in zip(ConnectionEdge.FlowCounts.counts, numbers) {
+            self[keyPath: count] = EdgeTable.saturatingSum(self[keyPath: count], max(0, number.integer ?? 0))
         }
     }
 }
 
-extension Edge {
+extension ConnectionEdge {
     /// Returns an identity's display name, without the trust domain.
-    package static func name(_ identity: String) -> String {
+    package static func displayName(ofIdentity identity: String) -> String {
         guard !identity.isEmpty else { return "outside/clients" }
         return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
     }

@@ -7,19 +7,21 @@ import Workloads
 package enum EdgesReport {
     package enum Format { case table, json, dot, svg }
 
-    package static func answer(
+    package static func makeOutput(
         about workload: String?, hosts: HostSelection, recordDirectories: [String] = [], as format: Format,
         _ paths: MeshPaths
     ) throws -> CommandOutput {
         var table = EdgeTable()
-        let own = HostReports(paths: paths)
-        var view = try DomainView(hosts, own.paths, about: workload) { own.knowsWorkload(workload ?? "") }
-        let files = StoredRecords.all(in: paths, and: recordDirectories).filter {
-            own.isShown($0.workload, named: false)
+        let own = InspectionQueryHandler(paths: paths)
+        var view = try DomainQuerySession(hosts, own.paths, about: workload) {
+            own.knowsWorkload(workload ?? "")
         }
-        var reports = view.includesOwn ? [try own.edges(in: files)] : []
+        let files = FlowRecordFile.all(in: paths, and: recordDirectories).filter {
+            own.isShown($0.workload, requestedByName: false)
+        }
+        var reports = view.includesOwn ? [try own.edgesReport(in: files)] : []
         reports += try view.gatherRemoteReports(HostQuery(kind: .edges)).map(\.report)
-        for report in reports { table.add(report: report) }
+        for report in reports { table.merge(report: report) }
         let unread = reports.flatMap { $0["unread"].list.compactMap(\.text) }
         let edges = table.sorted.filter { edge in
             workload.map { matchesName(edge.source, $0) || matchesName(edge.destination, $0) } ?? true
@@ -38,17 +40,17 @@ package enum EdgesReport {
         }
         return view.addingHostWarnings(
             CommandOutput(
-                text: text(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
+                text: render(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
                 warning: Table.sanitizedLines(warning)))
     }
 
     private static func matchesName(_ identity: String, _ name: String) -> Bool {
-        let own = Edge.name(identity)
+        let own = ConnectionEdge.displayName(ofIdentity: identity)
         let name = InstanceName(name).workload
         return own == name || own.hasSuffix("/" + name) || identity == name
     }
 
-    private static func text(_ edges: [Edge], _ table: EdgeTable, _ format: Format) -> String {
+    private static func render(_ edges: [ConnectionEdge], _ table: EdgeTable, _ format: Format) -> String {
         switch format {
         case .dot: return EdgeGraph(edges).dot
         case .svg: return EdgeGraph(edges).svg
@@ -63,7 +65,8 @@ package enum EdgesReport {
         ])
         for edge in edges {
             rows.addRow([
-                Edge.name(edge.source), Edge.name(edge.destination), edge.service, "\(edge.flows)",
+                ConnectionEdge.displayName(ofIdentity: edge.source),
+                ConnectionEdge.displayName(ofIdentity: edge.destination), edge.service, "\(edge.flows)",
                 "\(edge.open)", HumanReadable.bytes(edge.bytesToCallee),
                 HumanReadable.bytes(edge.bytesToCaller),
                 "\(edge.denied)", "\(edge.refused)", edge.last,
@@ -73,7 +76,7 @@ package enum EdgesReport {
     }
 }
 
-extension Edge {
+extension ConnectionEdge {
     var json: JSON {
         .object([
             "from": .text(source), "to": .text(destination), "outside": .bool(isOutside),

@@ -3,21 +3,21 @@ import Workloads
 
 /// Follows the flow record files, including lines that sidecars append and files that are created later.
 package struct FlowWatch {
-    private let reports: HostReports
+    private let reports: InspectionQueryHandler
     private let workload: String?
     /// How far each file was read.
     private var offsets: [String: Int] = [:]
 
     package init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
-        reports = HostReports(paths: paths, covers: covers)
+        reports = InspectionQueryHandler(paths: paths, covers: covers)
         self.workload = workload
-        for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
+        for file in FlowRecordFile.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 
     /// Returns the records that were written since the last call.
-    package mutating func records() -> [JSON] {
-        reports.records(workload).filter { !$0.isRotated }.flatMap { file in
-            let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)
+    package mutating func readNewRecords() -> [JSON] {
+        reports.visibleRecordFiles(workload).filter { !$0.isRotated }.flatMap { file in
+            let (flows, end) = file.readFlows(from: offsets[file.path] ?? 0, atMost: 4 << 20)
             offsets[file.path] = end
             return flows.map { $0.json(toldBy: file.workload, file.instance) }
         }

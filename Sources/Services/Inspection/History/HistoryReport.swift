@@ -25,8 +25,8 @@ package struct HistoryReport {
         self.last = last
     }
 
-    package func answer(_ paths: MeshPaths, isJSON: Bool) throws -> CommandOutput {
-        let hosts = HistoryReport.awaitRunner(paths)
+    package func makeOutput(_ paths: MeshPaths, isJSON: Bool) throws -> CommandOutput {
+        let hosts = HistoryReport.syncRunnerAndListLiveHosts(paths)
         let history = try StoredHistory(paths)
         var events = try selectedEvents(from: history.events, paths)
         let limit = last ?? (since == nil ? 100 : .max)
@@ -52,7 +52,7 @@ package struct HistoryReport {
         let text =
             isJSON
             ? "\(JSON.object(["history": .list(events.map(\.json)), "earlier": .number(earlier)]))\n"
-            : HistoryReport.text(events)
+            : HistoryReport.tableText(events)
         return CommandOutput(
             text: text, warning: notes.map { Table.sanitized("note: \($0)") + "\n" }.joined())
     }
@@ -61,7 +61,7 @@ package struct HistoryReport {
     /// handling the next.
     ///
     /// - Returns: the domain's live hosts.
-    private static func awaitRunner(_ paths: MeshPaths) -> [String] {
+    private static func syncRunnerAndListLiveHosts(_ paths: MeshPaths) -> [String] {
         guard let runner = try? RunnerClient(paths), (try? runner.listInstances()) != nil else { return [] }
         return ((try? DomainHosts(runner)?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
@@ -94,7 +94,7 @@ package struct HistoryReport {
         }
     }
 
-    private static func text(_ events: [StoredHistory.Event]) -> String {
+    private static func tableText(_ events: [StoredHistory.Event]) -> String {
         guard !events.isEmpty else { return "No history recorded.\n" }
         var table = Table(["TIME", "HOST", "WORKLOAD", "KIND", "EVENT"])
         for event in events {

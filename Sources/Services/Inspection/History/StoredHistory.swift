@@ -33,21 +33,21 @@ package struct StoredHistory {
                 "cannot read the history in \(paths.historyDirectory): \(errorText(errno))",
                 fix: "run this command as the user who runs mesh")
         }
-        let own = ImageServerWorkload.name(paths)
-        read(paths.ownHistoryDirectory, of: own, nil)
+        let own = ImageServerWorkload.hostNameOrMachineName(paths)
+        loadEvents(paths.ownHistoryDirectory, of: own, nil)
         let hosts =
             isWhole
             ? FileBytes.entryNames(inDirectory: paths.otherHistoriesDirectory).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.loadOrCreate(paths)
         for host in hosts {
-            read(
+            loadEvents(
                 "\(paths.otherHistoriesDirectory)/\(host)", of: host,
                 key.map { SealDecryptionKey(of: $0.key) })
         }
         events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
     }
 
-    private mutating func read(_ directory: String, of host: String, _ reader: SealDecryptionKey?) {
+    private mutating func loadEvents(_ directory: String, of host: String, _ reader: SealDecryptionKey?) {
         // Remove duplicates, because an entry that has moved to another page may briefly be in both.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
         for name in FileBytes.entryNames(inDirectory: directory) where Int(name) != nil {
@@ -68,7 +68,7 @@ package struct StoredHistory {
 
 extension ImageServerWorkload {
     /// Returns this host's name in its domain, or else the machine's name.
-    package static func name(_ paths: MeshPaths) -> String {
+    package static func hostNameOrMachineName(_ paths: MeshPaths) -> String {
         localHostName(paths) ?? WorkloadName.dnsLabel(fromHostName: HostUsage.machineName)
     }
 }

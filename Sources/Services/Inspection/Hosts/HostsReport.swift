@@ -10,12 +10,12 @@ import Workloads
 package struct HostsReport {
     package let hosts: [KnownHost]
     package let managers: DomainManagers?
-    private let balance: HostBalance
+    private let balance: HostInstanceDistribution
 
     package init(_ paths: MeshPaths) throws {
         hosts = try NodeQuery.hosts(paths)
         managers = try DomainManagers(paths)
-        balance = HostBalance(paths)
+        balance = HostInstanceDistribution(paths)
     }
 
     package var table: String {
@@ -27,7 +27,7 @@ package struct HostsReport {
                 WallTime.rfc3339(seconds: Int(host.firstSeen.seconds)),
                 lastSeenText(host),
                 host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
-                balance.text(of: host.name),
+                balance.summaryText(of: host.name),
             ])
         }
         return table.text
@@ -53,7 +53,7 @@ package struct HostsReport {
                     "standby": .bool(managers?.mayTakeOver(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
                     "clock_ahead_seconds": .number(Int(host.clockAhead)),
-                    "instances": balance.instances(on: host.name).map { .number($0) } ?? .null,
+                    "instances": balance.instanceCount(on: host.name).map { .number($0) } ?? .null,
                     "pressure": balance.pressure(on: host.name).map { .text("\($0)") } ?? .null,
                 ])
             })

@@ -14,13 +14,13 @@ import SystemIO
 import Workloads
 
 final class DomainLogs {
-    private(set) var view: DomainView
+    private(set) var view: DomainQuerySession
     private let selection: LogSelection
     private let own: HostLogs?
     private let calls: ConcurrentHostQueries?
-    private var streams: [LogStream] = []
+    private var streams: [HostLogQueue] = []
     private(set) var origins: [LogOrigin] = []
-    private var printer: OutputPrinter
+    private var printer: LogLineFormatter
     private var tail = TailFilter()
 
     private static let holdMilliseconds = 250
@@ -29,22 +29,23 @@ final class DomainLogs {
     private static let tailMaximum = 100_000
 
     /// Starts the queries, and returns once each host has reported which logs it has, or has failed.
-    init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
+    init(_ selection: LogSelection, _ view: DomainQuerySession, _ printer: LogLineFormatter) throws {
         self.selection = selection
         self.view = view
         self.printer = printer
         calls = try view.startRemoteQuery(
-            HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
+            HostQuery(kind: .logs, details: selection.json), isLongRunning: selection.follows)
         own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
-        streams = (own == nil ? [] : [LogStream(nil)]) + view.hosts.map(LogStream.init)
+        streams = (own == nil ? [] : [HostLogQueue(nil)]) + view.hosts.map(HostLogQueue.init)
         guard let last = selection.last, last <= DomainLogs.tailMaximum, calls != nil else {
             fillQueues()
             return
         }
-        fillQueues(wholly: true)
-        var (lines, counts): ([String: Int], [Int: LineCount]) = ([:], [:])
+        fillQueues(readsAll: true)
+        var (lines, counts): ([String: Int], [Int: CompletedLineCounter]) = ([:], [:])
         for (line, origin) in streams.flatMap(\.lines) {
-            lines[origins[origin].workload, default: 0] += counts[origin, default: LineCount()].add(line)
+            lines[origins[origin].workload, default: 0] += counts[origin, default: CompletedLineCounter()]
+                .countCompletedLines(after: line)
         }
         tail = TailFilter(keeping: last, of: lines)
     }
@@ -52,16 +53,16 @@ final class DomainLogs {
     /// Prints the merged lines, and follows the logs if that was requested.
     ///
     /// - Parameter goesOn: called when no log is being written; returns whether to keep following.
-    func write(to output: LogsReport.Output, goesOn: () -> Bool) throws {
+    func write(to output: LogsReport.Output, shouldKeepFollowing goesOn: () -> Bool) throws {
         while true {
             // Decide whether to continue before reading, so that everything written up to that moment is still read.
             let follows =
-                selection.follows && isBeforeEnd(WallTime.current().rfc3339.utf8)
+                selection.follows && isBeforeUntilLimit(WallTime.current().rfc3339.utf8)
                 && (own?.isBeingWritten == true || streams.contains(where: \.isWritten) || goesOn())
             own?.pollForUpdates()
             for stream in streams where stream.host == nil { stream.isBehind = true }
-            let isHeld = try printEarliest(holds: follows && calls != nil, to: output)
-            if !isHeld { printer.flush() }
+            let isHeld = try printQueuedLines(holdingRecent: follows && calls != nil, to: output)
+            if !isHeld { printer.flushUnfinishedLines() }
             try flush(to: output)
             guard follows else { break }
             calls?.retryFailedCalls { host in
@@ -73,7 +74,7 @@ final class DomainLogs {
             }
             // Lines from other hosts interrupt the wait, so a short timeout is needed only for this host's own logs and for held lines.
             let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
-            receive(
+            receiveRemoteLines(
                 from: calls.hostsWithOpenCalls.filter { stream(of: $0).lines.isEmpty },
                 milliseconds: isIdle ? 500 : 50)
         }
@@ -83,20 +84,22 @@ final class DomainLogs {
     }
 
     /// Prints the queued lines in time order, and returns whether a recent line is being held back.
-    private func printEarliest(holds: Bool, to output: LogsReport.Output) throws -> Bool {
+    private func printQueuedLines(holdingRecent holds: Bool, to output: LogsReport.Output) throws -> Bool {
         let now = MonotonicTime.millisecondsExcludingSuspend()
         let fresh = Array(
             WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
                 .rfc3339.utf8)
         fillQueues()
-        while let stream = earliest(), let (line, origin) = stream.lines.first {
+        while let stream = streamWithEarliestLine(), let (line, origin) = stream.lines.first {
             if holds, stream.arrivedAt > now - DomainLogs.holdMilliseconds,
                 !line.time.lexicographicallyPrecedes(fresh)
             {
                 return true
             }
-            _ = stream.take()
-            if tail.shouldKeep(line, of: origins[origin].workload, from: origin), isBeforeEnd(line.time) {
+            _ = stream.popFirstLine()
+            if tail.shouldKeep(line, of: origins[origin].workload, from: origin),
+                isBeforeUntilLimit(line.time)
+            {
                 printer.add(line, from: origin)
             }
             if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty {
@@ -107,12 +110,12 @@ final class DomainLogs {
         return false
     }
 
-    private func isBeforeEnd(_ time: some Sequence<UInt8>) -> Bool {
+    private func isBeforeUntilLimit(_ time: some Sequence<UInt8>) -> Bool {
         selection.until.map { time.lexicographicallyPrecedes($0.utf8) } ?? true
     }
 
-    private func earliest() -> LogStream? {
-        var best: (stream: LogStream, time: ArraySlice<UInt8>)?
+    private func streamWithEarliestLine() -> HostLogQueue? {
+        var best: (stream: HostLogQueue, time: ArraySlice<UInt8>)?
         for stream in streams {
             guard let time = stream.lines.first?.line.time else { continue }
             if best.map({ time.lexicographicallyPrecedes($0.time) }) ?? true { best = (stream, time) }
@@ -130,17 +133,19 @@ final class DomainLogs {
     /// Reads until each host has a line queued, or has no more for now.
     ///
     /// - Parameter wholly: reads until no host has any more lines.
-    private func fillQueues(wholly: Bool = false) {
+    private func fillQueues(readsAll wholly: Bool = false) {
         while case let wanted = streams.filter({ $0.isBehind && (wholly || $0.lines.isEmpty) }),
             !wanted.isEmpty
         {
             let hosts = wanted.compactMap(\.host)
-            if let own, wanted[0].host == nil { read(own, into: wanted[0]) }
-            if !hosts.isEmpty { receive(from: hosts, milliseconds: hosts.count == wanted.count ? 100 : 0) }
+            if let own, wanted[0].host == nil { readLocalLines(own, into: wanted[0]) }
+            if !hosts.isEmpty {
+                receiveRemoteLines(from: hosts, milliseconds: hosts.count == wanted.count ? 100 : 0)
+            }
         }
     }
 
-    private func read(_ own: HostLogs, into stream: LogStream) {
+    private func readLocalLines(_ own: HostLogs, into stream: HostLogQueue) {
         for var origin in own.origins.dropFirst(stream.origins.count) {
             origin.host = view.known.count > 1 ? view.own : nil
             stream.origins.append(originNumber(of: origin))
@@ -154,7 +159,7 @@ final class DomainLogs {
         }
     }
 
-    private func receive(from hosts: [String], milliseconds: Int32) {
+    private func receiveRemoteLines(from hosts: [String], milliseconds: Int32) {
         guard let calls else { return }
         for host in Set(hosts).subtracting(calls.hostsWithOpenCalls) { stream(of: host).isBehind = false }
         for (host, event) in calls.pollEvents(from: hosts, milliseconds: milliseconds) {
@@ -162,7 +167,7 @@ final class DomainLogs {
             switch event {
             case .bytes(let bytes):
                 let body = bytes.dropFirst()
-                switch bytes.first.flatMap(LogFrame.init) {
+                switch bytes.first.flatMap(LogFrameType.init) {
                 case .origin?:
                     stream.origins.append(
                         originNumber(of: LogOrigin(JSON(parsing: Array(body)) ?? .null, on: host)))
@@ -180,10 +185,10 @@ final class DomainLogs {
         }
     }
 
-    private func stream(of host: String) -> LogStream {
+    private func stream(of host: String) -> HostLogQueue {
         if let known = streams.first(where: { $0.host == host }) { return known }
         // Create a stream for a host that wasn't responding at the start.
-        let stream = LogStream(host)
+        let stream = HostLogQueue(host)
         stream.isBehind = false
         stream.hasFailed = true
         streams.append(stream)
@@ -193,7 +198,7 @@ final class DomainLogs {
     private func originNumber(of origin: LogOrigin) -> Int {
         if let known = origins.firstIndex(of: origin) { return known }
         origins.append(origin)
-        printer.add(origin)
+        printer.registerOrigin(origin)
         return origins.count - 1
     }
 }

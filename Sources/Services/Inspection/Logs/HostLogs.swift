@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 /// The type byte that starts each message to a host that is reading logs.
-enum LogFrame: UInt8 {
+enum LogFrameType: UInt8 {
     /// Announces a `LogOrigin`, which gets the next origin number.
     case origin
     /// Log entries, one per line, each preceded by its origin's number and a space.
@@ -23,11 +23,11 @@ package final class HostLogs {
     private let selection: LogSelection
     private let paths: MeshPaths
     private let covers: (String) -> Bool
-    private var directories: [OutputDirectory] = []
+    private var directories: [LogDirectory] = []
     /// For each directory, the time before which its lines are skipped.
     private var starts: [[UInt8]] = []
     private(set) var origins: [LogOrigin] = []
-    private var output = MergedOutput([], last: nil, since: nil)
+    private var output = MergedLogReader([], last: nil, since: nil)
     private var nextCheckAt = 0
 
     package init(
@@ -46,8 +46,8 @@ package final class HostLogs {
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         limit.rlim_cur = max(limit.rlim_cur, min(limit.rlim_max, 1 << 16))
         setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
-        output = MergedOutput(
-            newDirectories(), last: selection.last, since: selection.since.map { Array($0.utf8) },
+        output = MergedLogReader(
+            discoverNewDirectories(), last: selection.last, since: selection.since.map { Array($0.utf8) },
             only: selection.only, filter: filter)
     }
 
@@ -81,19 +81,19 @@ package final class HostLogs {
     func pollForUpdates() {
         output.resetIdleReaders()
         if MonotonicTime.millisecondsExcludingSuspend() >= nextCheckAt {
-            for directory in newDirectories() { output.add(directory) }
+            for directory in discoverNewDirectories() { output.add(directory) }
         }
     }
 
-    private func newDirectories() -> [OutputDirectory] {
+    private func discoverNewDirectories() -> [LogDirectory] {
         nextCheckAt = MonotonicTime.millisecondsExcludingSuspend() + 500
         let known = Set(directories.map(\.path))
-        let candidates = OutputDirectory.all(in: paths).filter {
+        let candidates = LogDirectory.all(in: paths).filter {
             !known.contains($0.path) && selection.matches($0.workload) && covers($0.workload)
                 && $0.program == selection.program ?? $0.program
         }
         let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.listInstances()) ?? []
-        var found: [OutputDirectory] = []
+        var found: [LogDirectory] = []
         for directory in candidates {
             // Match by the writing process, because log directories aren't tied to an instance. A directory without a writer may
             // belong to any exited instance.
@@ -120,7 +120,7 @@ package final class HostLogs {
             let isWritten = isBeingWritten
             let time = WallTime.current().rfc3339
             for origin in origins.dropFirst(told) {
-                try send([LogFrame.origin.rawValue] + origin.json.bytes)
+                try send([LogFrameType.origin.rawValue] + origin.json.bytes)
             }
             told = origins.count
             while let batch = nextBatch() {
@@ -131,7 +131,7 @@ package final class HostLogs {
                 let state = JSON.object([
                     "written": .bool(isWritten), "missed": .bool(hasMissed), "time": .text(time),
                 ])
-                try send([LogFrame.pause.rawValue] + state.bytes)
+                try send([LogFrameType.pause.rawValue] + state.bytes)
                 pausesAt = MonotonicTime.millisecondsExcludingSuspend() + 1_000
                 hasSent = false
             }
@@ -144,10 +144,10 @@ package final class HostLogs {
     }
 
     private func nextBatch() -> [UInt8]? {
-        var bytes = [LogFrame.entries.rawValue]
+        var bytes = [LogFrameType.entries.rawValue]
         while bytes.count < 56 << 10, let (line, directory) = next() {
             bytes += "\(directory) ".utf8
-            bytes += line.entry(isWhole: line.isWhole)
+            bytes += line.encodedEntry(isWhole: line.isWhole)
             bytes.append(UInt8(ascii: "\n"))
         }
         return bytes.count > 1 ? bytes : nil

@@ -42,42 +42,42 @@ package final class LogFilter {
         var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
         var rest = pattern[...]
         var depth = 0
-        func endRun() {
+        func finishLiteralRun() {
             best = run.count > best.count ? run : best
             run = []
         }
         while let byte = rest.popFirst() {
             switch Unicode.Scalar(byte) {
             case "|" where depth == 0:
-                endRun()
+                finishLiteralRun()
                 found = found + [best]
                 best = []
             case "(", ")":
                 depth += byte == UInt8(ascii: "(") ? 1 : -1
                 if depth < 0 { return [] }
-                endRun()
+                finishLiteralRun()
             case "[":
                 if rest.first == UInt8(ascii: "^") { rest.removeFirst() }
                 let inside = rest.dropFirst().prefix { $0 != UInt8(ascii: "]") }
                 if inside.contains(UInt8(ascii: "[")) || rest.first == UInt8(ascii: "[") { return [] }
                 rest = rest.dropFirst(inside.count + 2)
-                endRun()
+                finishLiteralRun()
             case "*", "?", "{", "+":
                 // Drop the character before a quantifier, because that character may be optional.
                 _ = run.popLast()
                 if byte == UInt8(ascii: "{") { rest = rest.drop { $0 != UInt8(ascii: "}") }.dropFirst() }
-                endRun()
+                finishLiteralRun()
             case "\\":
                 if let next = rest.popFirst(), depth == 0, ".[]()*+?{}|^$\\/".utf8.contains(next) {
                     run.append(next)
                 } else {
-                    endRun()
+                    finishLiteralRun()
                 }
-            case ".", "^", "$": endRun()
+            case ".", "^", "$": finishLiteralRun()
             default: if depth == 0 { run.append(byte) }
             }
         }
-        endRun()
+        finishLiteralRun()
         return (found + [best]).contains([]) ? [] : found + [best]
     }
 }

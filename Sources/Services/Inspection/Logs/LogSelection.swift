@@ -49,11 +49,11 @@ package struct LogSelection {
     }
 
     var json: JSON {
-        func text(_ value: String?) -> JSON { value.map(JSON.text) ?? .null }
+        func textOrNull(_ value: String?) -> JSON { value.map(JSON.text) ?? .null }
         return .object([
             "patterns": .list(patterns.map(JSON.text)), "last": last.map { .number($0) } ?? .null,
-            "since": text(since),
-            "only": text(only?.rawValue), "program": text(program), "grep": text(grep),
+            "since": textOrNull(since),
+            "only": textOrNull(only?.rawValue), "program": textOrNull(program), "grep": textOrNull(grep),
             "ignores_case": .bool(ignoresCase),
             "follows": .bool(follows), "current": .bool(isOfCurrentFiles),
         ])
@@ -93,12 +93,12 @@ package struct LogOrigin: Equatable {
     }
 
     /// Returns the label that docker compose would use, such as `web-1`.
-    func containerLabel(among labels: [String: String]) -> String {
+    func containerLabel(templates labels: [String: String]) -> String {
         let name: String = program ?? String(workload.drop { $0 != "/" }.dropFirst())
         return (labels[name] ?? name + "-#").replacing("#", with: "\(UInt64(number) + 1)")
     }
 
-    func members(withWorkload: Bool) -> [JSON.Member] {
+    func jsonMembers(withWorkload: Bool) -> [JSON.Member] {
         [("program", program), ("workload", withWorkload ? workload : nil), ("host", isHere ? nil : host)]
             .compactMap { key, value in value.map { JSON.Member(key: key, value: .text($0)) } }
     }

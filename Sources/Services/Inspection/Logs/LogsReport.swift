@@ -12,7 +12,7 @@ package struct LogsReport {
 
     private let wanted: LogSelection
     private let hosts: HostSelection
-    private let form: OutputPrinter.Form
+    private let form: LogLineFormatter.OutputFormat
     package var isTerminal: Bool = false
     /// Whether each line begins with its workload's name; nil to add it only if there may be several workloads.
     package var namesWorkloads: Bool?
@@ -20,11 +20,11 @@ package struct LogsReport {
     package var followsCompose: Bool = false
     /// docker compose's prefixes, by the name of the workload or program. `#` stands for the replica's number.
     package var containerLabels: [String: String] = [:]
-    /// Returns the workloads of a file. See the `applied` parameter of `LogNames`.
+    /// Returns the workloads of a file. See the `applied` parameter of `LogNameResolver`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
     /// - Parameter wanted: the selection, whose patterns are names as the user typed them.
-    package init(_ wanted: LogSelection, hosts: HostSelection, as form: OutputPrinter.Form) {
+    package init(_ wanted: LogSelection, hosts: HostSelection, as form: LogLineFormatter.OutputFormat) {
         self.wanted = wanted
         self.hosts = hosts
         self.form = form
@@ -34,24 +34,24 @@ package struct LogsReport {
     ///
     /// - Returns: the exit code, which is 1 if a host's lines are missing.
     package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
-        var view = try DomainView(knowing: hosts, paths)
+        var view = try DomainQuerySession(knowing: hosts, paths)
         let running = Instance.directories(in: paths).map {
             Instance(directory: $0, status: .failure(.gone)).workload
         }
-        let names = try LogNames(
-            wanted.patterns, here: Set(OutputDirectory.all(in: paths).map(\.workload) + running),
+        let names = try LogNameResolver(
+            wanted.patterns, here: Set(LogDirectory.all(in: paths).map(\.workload) + running),
             shared: Set(view.shared.map(\.description)),
             applied: workloadsOfFile)
         var selection: LogSelection = wanted
         selection.patterns = names.patterns
         if !names.isHere || hosts.host != nil {
-            view.chooseHosts(for: view.shared.filter { selection.matches($0.description) }.sorted())
+            view.chooseHostsToQuery(for: view.shared.filter { selection.matches($0.description) }.sorted())
         }
-        var printer = OutputPrinter(
+        var printer = LogLineFormatter(
             form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
         (printer.followsCompose, printer.containerLabels) = (followsCompose, containerLabels)
         let logs = try DomainLogs(selection, view, printer)
-        var managed = FollowContinuation(
+        var managed = LogFollowPolicy(
             selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))
         guard !logs.origins.isEmpty || managed.shouldContinue() else {
             try output([], logs.view.warning)
@@ -62,10 +62,10 @@ package struct LogsReport {
         return logs.view.exitCode
     }
 
-    private func noLogsError(_ view: DomainView, isGroup: Bool) -> CommandError {
+    private func noLogsError(_ view: DomainQuerySession, isGroup: Bool) -> CommandError {
         let name = wanted.patterns.joined(separator: " ")
         let program: String? = wanted.program
-        if let workload = view.workloads(called: name).first, program == nil {
+        if let workload = view.workloads(matching: name).first, program == nil {
             return CommandError("no logs for \(workload) on the queried hosts", fix: "see mesh ps")
         }
         if let guests = GuestInstance.instances(matching: name, in: view.paths).runsInGuestError() {
@@ -78,7 +78,7 @@ package struct LogsReport {
         }
         do {
             let programs = Set(
-                try LogsReport.directories(of: InstanceName(name).workload, in: view.paths).compactMap(
+                try LogsReport.logDirectories(of: InstanceName(name).workload, in: view.paths).compactMap(
                     \.program)
             ).sorted()
             guard let program else {
@@ -92,10 +92,10 @@ package struct LogsReport {
     }
 
     /// Returns the log directories of the single workload that `name` matches.
-    package static func directories(of name: String, in paths: MeshPaths) throws(CommandError)
-        -> [OutputDirectory]
+    package static func logDirectories(of name: String, in paths: MeshPaths) throws(CommandError)
+        -> [LogDirectory]
     {
-        let all = OutputDirectory.all(in: paths)
+        let all = LogDirectory.all(in: paths)
         let found = all.filter { $0.workload == name || $0.workload.hasSuffix("/" + name) }
         let workloads = Set(found.map(\.workload)).sorted()
         guard workloads.count <= 1 else {

@@ -39,23 +39,26 @@ package struct HostMetrics {
         let usage = HostUsage(diskOf: paths.state)
         var reading = ResourcePressureMonitor.Reading()
         reading.parseMemoryStats(meminfo: usage.memory, pressure: usage.stalls)
-        func number(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
+        func jsonNumber(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
         return .object([
-            "host": .text(ImageServerWorkload.name(paths)), "processors": .number(HostUsage.processors),
-            "load_milli": .number(Int(HostUsage.load * 1_000)), "memory_bytes": number(reading.memoryTotal),
-            "memory_available_bytes": number(reading.memoryAvailable), "disk_bytes": number(usage.diskTotal),
-            "disk_free_bytes": number(usage.diskFree),
+            "host": .text(ImageServerWorkload.hostNameOrMachineName(paths)),
+            "processors": .number(HostUsage.processors),
+            "load_milli": .number(Int(HostUsage.load * 1_000)),
+            "memory_bytes": jsonNumber(reading.memoryTotal),
+            "memory_available_bytes": jsonNumber(reading.memoryAvailable),
+            "disk_bytes": jsonNumber(usage.diskTotal),
+            "disk_free_bytes": jsonNumber(usage.diskFree),
         ])
     }
 
     /// Formats the `machine` JSON of a host as one line.
-    package static func line(_ machine: JSON) -> String {
-        func bytes(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
+    package static func summaryLine(_ machine: JSON) -> String {
+        func formattedBytes(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
         let load = (machine["load_milli"].integer ?? 0) / 100
         let text =
             "\(machine["host"].text ?? "?"): load \(load / 10).\(load % 10) on \(machine["processors"].integer ?? 0) processors, "
-            + "\(bytes("memory_available_bytes")) of \(bytes("memory_bytes")) memory available, "
-            + "\(bytes("disk_free_bytes")) of \(bytes("disk_bytes")) disk free"
+            + "\(formattedBytes("memory_available_bytes")) of \(formattedBytes("memory_bytes")) memory available, "
+            + "\(formattedBytes("disk_free_bytes")) of \(formattedBytes("disk_bytes")) disk free"
         return Table.sanitized(text) + "\n"
     }
 
@@ -64,67 +67,69 @@ package struct HostMetrics {
 
     package var metrics: String {
         guard let runner else { return "" }
-        var text = MetricLines()
+        var text = PrometheusTextBuilder()
         let machine = json
-        func value(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
-        text.add("mesh_host_disk_bytes", "Size of the state directory's disk.", value("disk_bytes"))
-        text.add(
-            "mesh_host_disk_free_bytes", "Free space on the state directory's disk.", value("disk_free_bytes")
+        func metricValue(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
+        text.addSample(
+            "mesh_host_disk_bytes", "Size of the state directory's disk.", metricValue("disk_bytes"))
+        text.addSample(
+            "mesh_host_disk_free_bytes", "Free space on the state directory's disk.",
+            metricValue("disk_free_bytes")
         )
-        text.add("mesh_host_memory_bytes", "Total memory of the host.", value("memory_bytes"))
-        text.add(
+        text.addSample("mesh_host_memory_bytes", "Total memory of the host.", metricValue("memory_bytes"))
+        text.addSample(
             "mesh_host_memory_available_bytes", "Memory available to programs.",
-            value("memory_available_bytes"))
+            metricValue("memory_available_bytes"))
         let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
-        text.add(
+        text.addSample(
             "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate expires.",
             issuer.map { Double($0.notAfter.seconds) })
         if let hosts = try? DomainHosts(runner) {
             for host in (try? hosts.allHosts()) ?? [] {
-                text.add(
+                text.addSample(
                     "mesh_host_up", "Whether a host is reachable from this host.", host.isAlive ? 1 : 0,
                     ["host": host.hostStatus.host])
             }
             for work in (try? WaitingWorkload.all(hosts)) ?? [] {
-                text.add(
+                text.addSample(
                     "mesh_workload_waiting", "A workload that isn't running on any reachable host.", 1,
                     ["workload": "\(work.workload)"])
             }
         }
         for trouble in troubles where trouble.host == machine["host"].text {
-            text.add(
+            text.addSample(
                 "mesh_trouble", "A problem on this host, as reported by alerts.", 1,
                 ["kind": trouble.kind.rawValue, "name": trouble.name])
         }
-        for workload in kept where workload.state != .stopped { add(workload, to: &text) }
+        for workload in kept where workload.state != .stopped { addInstanceMetrics(workload, to: &text) }
         return text.text
     }
 
-    private func add(_ kept: ManagedWorkload, to text: inout MetricLines) {
+    private func addInstanceMetrics(_ kept: ManagedWorkload, to text: inout PrometheusTextBuilder) {
         let labels: KeyValuePairs = ["workload": "\(kept.workload)", "number": "\(UInt64(kept.number) + 1)"]
         let end = ends[kept.slot]
         // Omit the metric for a finished job, which isn't down.
         let isUp = kept.state == .ended ? nil : kept.state == .running
-        text.add(
+        text.addSample(
             "mesh_workload_up", "Whether an instance that should run is running.", isUp.map { $0 ? 1 : 0 },
             labels)
-        text.add(
+        text.addSample(
             "mesh_workload_restarts_total", "Number of restarts.",
             kept.nextRun == nil ? Double(kept.restarts) : nil, labels)
         let health = kept.health.flatMap { $0.state == .starting ? nil : $0.state }
-        text.add(
+        text.addSample(
             "mesh_workload_healthy", "Whether the instance passes its health check.",
             health.map { $0 == .healthy ? 1 : 0 }, labels)
-        text.add(
+        text.addSample(
             "mesh_workload_last_end_timestamp_seconds", "When the instance last exited.",
             end.map { Double($0.time.seconds) }, labels)
         let code =
             end?.details["exit_code"].flatMap { Double($0) }
             ?? end?.details["signal"].flatMap { Double($0) }.map { 128 + $0 }
-        text.add(
+        text.addSample(
             "mesh_workload_last_exit_code", "Last exit code, or 128 plus the signal number.", code, labels)
         guard let reason = end?.details["reason"] else { return }
-        text.add(
+        text.addSample(
             "mesh_workload_last_end_reason", "Why the instance last exited.", 1,
             ["workload": labels[0].value, "number": labels[1].value, "reason": reason])
     }

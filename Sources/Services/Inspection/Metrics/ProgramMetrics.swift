@@ -23,7 +23,7 @@ package struct ProgramMetrics {
             json = .null
             return
         }
-        func limit(_ amount: UInt64?) -> JSON {
+        func limitJSON(_ amount: UInt64?) -> JSON {
             amount.flatMap { $0 > 0 ? .number(Int(clamping: $0)) : nil } ?? .null
         }
         let usage = ProcessUsage(below: launcher, isExact: true)
@@ -32,9 +32,9 @@ package struct ProgramMetrics {
         let end = kept.flatMap { host.ends[$0.slot] }
         json = .object([
             "cpu_ms": .number(Int(clamping: usage.ticks * 1_000 / ProcessUsage.ticksPerSecond)),
-            "cpu_limit_milli": limit(limits?.processors),
+            "cpu_limit_milli": limitJSON(limits?.processors),
             "memory_bytes": .number(Int(clamping: usage.memory)),
-            "memory_limit_bytes": limit(limits?.memory),
+            "memory_limit_bytes": limitJSON(limits?.memory),
             "restarts": kept.map { .number(Int(clamping: $0.restarts)) } ?? .null,
             "health": kept?.health.map { .text($0.state.rawValue) } ?? .null,
             "last_end": end.map { .text($0.displayText) } ?? .null,
@@ -70,30 +70,31 @@ package struct ProgramMetrics {
     }
 
     package var metrics: String {
-        var text = MetricLines()
-        func value(_ key: String, per unit: Double = 1) -> Double? {
+        var text = PrometheusTextBuilder()
+        func metricValue(_ key: String, per unit: Double = 1) -> Double? {
             json[key].integer.map { Double($0) / unit }
         }
-        text.add(
+        text.addSample(
             "mesh_program_cpu_seconds_total", "CPU time of the program and its children.", cpuSeconds)
-        text.add(
+        text.addSample(
             "mesh_program_cpu_limit_ratio", "CPU limit of the program, in cores.",
-            value("cpu_limit_milli", per: 1_000))
-        text.add(
+            metricValue("cpu_limit_milli", per: 1_000))
+        text.addSample(
             "mesh_program_memory_bytes", "Memory of the program and its children, without cached files.",
-            value("memory_bytes"))
-        text.add(
-            "mesh_program_memory_limit_bytes", "Memory limit of the program.", value("memory_limit_bytes"))
+            metricValue("memory_bytes"))
+        text.addSample(
+            "mesh_program_memory_limit_bytes", "Memory limit of the program.",
+            metricValue("memory_limit_bytes"))
         return text.text
     }
 }
 
-/// Builds samples in Prometheus' text format, in any order; `PrometheusText.merged` sorts them into families.
-struct MetricLines {
+/// Builds samples in Prometheus' text format, in any order; `PrometheusText.mergedResponses` sorts them into families.
+struct PrometheusTextBuilder {
     private(set) var text = ""
 
     /// Appends a sample with its HELP and TYPE lines, unless `value` is nil.
-    mutating func add(
+    mutating func addSample(
         _ name: String, _ help: String, _ value: Double?, _ labels: KeyValuePairs<String, String> = [:]
     ) {
         guard let value else { return }
@@ -101,7 +102,8 @@ struct MetricLines {
         text += "# HELP \(name) \(help)\n# TYPE \(name) \(name.hasSuffix("_total") ? "counter" : "gauge")\n"
         text +=
             MetricSample(
-                name: name, labels: labels.map { ($0.key, PrometheusText.quoted($0.value)) }, value: number
+                name: name, labels: labels.map { ($0.key, PrometheusText.quotedLabelValue($0.value)) },
+                value: number
             ).text
     }
 }

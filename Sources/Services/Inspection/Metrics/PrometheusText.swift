@@ -7,7 +7,7 @@
 //   to distinguish the instances. One instance must not spoil the result: a malformed line, a duplicate series,
 //   or a family whose type another instance has declared differently is omitted.
 
-package struct ScrapedFamily {
+package struct PrometheusMetricFamily {
     package let name: String
     package var type: String
     package var help: String
@@ -28,24 +28,24 @@ package struct MetricSample {
 
 package enum PrometheusText {
     /// Parses one response into its metric families, in their original order.
-    package static func families(in text: String) -> [ScrapedFamily] {
-        var families: [ScrapedFamily] = []
+    package static func parseFamilies(in text: String) -> [PrometheusMetricFamily] {
+        var families: [PrometheusMetricFamily] = []
         var positions: [String: Int] = [:]
         func place(_ name: String) -> Int {
             if let place = positions[name] { return place }
-            families.append(ScrapedFamily(name: name, type: "untyped", help: ""))
+            families.append(PrometheusMetricFamily(name: name, type: "untyped", help: ""))
             positions[name] = families.count - 1
             return families.count - 1
         }
         for line in text.split(separator: "\n") {
             if line.hasPrefix("#") {
                 let words = line.split(separator: " ", maxSplits: 3)
-                guard words.count >= 3, words[0] == "#", isName(words[2]) else { continue }
+                guard words.count >= 3, words[0] == "#", isValidMetricName(words[2]) else { continue }
                 let rest = words.count == 4 ? String(words[3]) : ""
                 if words[1] == "HELP" { families[place(String(words[2]))].help = rest }
                 if words[1] == "TYPE", types.contains(rest) { families[place(String(words[2]))].type = rest }
             } else if let sample = MetricSample(parsing: line) {
-                let family = familyNames(of: sample.name).first { name in
+                let family = possibleFamilyNames(ofSample: sample.name).first { name in
                     positions[name].map { families[$0].includesSample(sample.name) } ?? false
                 }
                 families[place(family ?? sample.name)].samples.append(sample)
@@ -57,12 +57,12 @@ package enum PrometheusText {
     private static let types = ["counter", "gauge", "histogram", "summary", "untyped"]
 
     /// Returns the names of the families that a sample may belong to.
-    private static func familyNames(of name: String) -> [String] {
+    private static func possibleFamilyNames(ofSample name: String) -> [String] {
         [name]
             + ["_bucket", "_sum", "_count"].filter(name.hasSuffix).map { String(name.dropLast($0.count)) }
     }
 
-    static func isName(_ text: some StringProtocol) -> Bool {
+    static func isValidMetricName(_ text: some StringProtocol) -> Bool {
         guard let first = text.utf8.first, !(UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first) else {
             return false
         }
@@ -77,18 +77,20 @@ package enum PrometheusText {
     }
 
     /// Merges several instances' responses into one text.
-    package static func merged(_ answers: [(labels: [(name: String, value: String)], text: String)]) -> String
+    package static func mergedResponses(_ answers: [(labels: [(name: String, value: String)], text: String)])
+        -> String
     {
-        var merged: [String: ScrapedFamily] = [:]
+        var merged: [String: PrometheusMetricFamily] = [:]
         var seen: Set<String> = []
         for answer in answers {
-            for family in families(in: answer.text) where !family.samples.isEmpty {
+            for family in parseFamilies(in: answer.text) where !family.samples.isEmpty {
                 var target =
-                    merged[family.name] ?? ScrapedFamily(name: family.name, type: family.type, help: "")
+                    merged[family.name]
+                    ?? PrometheusMetricFamily(name: family.name, type: family.type, help: "")
                 guard target.type == family.type else { continue }
                 if target.help.isEmpty { target.help = family.help }
                 for var sample in family.samples {
-                    sample.add(answer.labels)
+                    sample.addMissingLabels(answer.labels)
                     if seen.insert(sample.series).inserted { target.samples.append(sample) }
                 }
                 merged[family.name] = target
@@ -97,7 +99,7 @@ package enum PrometheusText {
         return merged.values.sorted { $0.name < $1.name }.map(\.text).joined()
     }
 
-    static func quoted(_ text: String) -> String {
+    static func quotedLabelValue(_ text: String) -> String {
         var out = "\""
         for character in text {
             switch character {
@@ -111,7 +113,7 @@ package enum PrometheusText {
     }
 }
 
-extension ScrapedFamily {
+extension PrometheusMetricFamily {
     /// Returns whether a sample with this name belongs to this family.
     fileprivate func includesSample(_ sample: String) -> Bool {
         if sample == name { return type != "histogram" }
@@ -132,32 +134,32 @@ extension MetricSample {
     /// Parses `name{label="value",…} value`. A trailing timestamp is dropped, because the scraper adds its own.
     init?(parsing line: Substring) {
         let name = line.prefix { $0 != "{" && $0 != " " }
-        guard PrometheusText.isName(name) else { return nil }
+        guard PrometheusText.isValidMetricName(name) else { return nil }
         var rest = line.dropFirst(name.count)
         var labels: [(name: String, value: String)] = []
         if rest.first == "{" {
-            guard let (read, after) = MetricSample.labels(rest.dropFirst()) else { return nil }
+            guard let (read, after) = MetricSample.parseLabels(rest.dropFirst()) else { return nil }
             labels = read
             rest = after
         }
         let words = rest.split(separator: " ")
-        guard (1...2).contains(words.count), MetricSample.isValue(words[0]) else { return nil }
+        guard (1...2).contains(words.count), MetricSample.isValidSampleValue(words[0]) else { return nil }
         self.init(name: String(name), labels: labels, value: String(words[0]))
     }
 
-    private static func isValue(_ text: Substring) -> Bool {
+    private static func isValidSampleValue(_ text: Substring) -> Bool {
         ["NaN", "+Inf", "-Inf"].contains(text)
             || (text.utf8.allSatisfy { "+-.0123456789eE".utf8.contains($0) } && Double(text) != nil)
     }
 
-    private static func labels(_ text: Substring) -> ([(name: String, value: String)], Substring)? {
+    private static func parseLabels(_ text: Substring) -> ([(name: String, value: String)], Substring)? {
         var labels: [(name: String, value: String)] = []
         var rest = text.drop { $0 == " " }
         while let first = rest.first, first != "}" {
             let name = rest.prefix { $0 != "=" && $0 != " " }
             rest = rest.dropFirst(name.count).drop { $0 == " " }
-            guard PrometheusText.isName(name), rest.first == "=",
-                let (value, after) = quoted(rest.dropFirst().drop { $0 == " " }),
+            guard PrometheusText.isValidMetricName(name), rest.first == "=",
+                let (value, after) = parseQuotedValue(rest.dropFirst().drop { $0 == " " }),
                 !labels.contains(where: { $0.name == name })
             else { return nil }
             labels.append((String(name), value))
@@ -168,7 +170,7 @@ extension MetricSample {
     }
 
     /// Parses a quoted label value, and returns it with its quotes and escapes intact, and the remaining text.
-    private static func quoted(_ text: Substring) -> (String, Substring)? {
+    private static func parseQuotedValue(_ text: Substring) -> (String, Substring)? {
         guard text.first == "\"" else { return nil }
         var isEscaped = false
         for index in text.indices.dropFirst() {
@@ -185,9 +187,9 @@ extension MetricSample {
     }
 
     /// Prepends the labels that the sample doesn't have yet.
-    fileprivate mutating func add(_ added: [(name: String, value: String)]) {
+    fileprivate mutating func addMissingLabels(_ added: [(name: String, value: String)]) {
         let new = added.filter { new in !labels.contains { $0.name == new.name } }
-        labels = new.map { ($0.name, PrometheusText.quoted($0.value)) } + labels
+        labels = new.map { ($0.name, PrometheusText.quotedLabelValue($0.value)) } + labels
     }
 
     /// The key of a series: its name and labels, regardless of their order.

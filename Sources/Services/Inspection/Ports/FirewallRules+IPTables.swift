@@ -7,19 +7,19 @@ extension FirewallRules {
     package init(iptables text: String, for packet: IncomingPacket) {
         let lines = text.split(separator: "\n").drop { $0 != "*filter" }.prefix { $0 != "COMMIT" }
         for line in lines {
-            let words: [String] = FirewallRules.words(of: line)
+            let words: [String] = FirewallRules.splitWords(of: line)
             guard words.count >= 2 else { continue }
             if words[0].hasPrefix(":") {
                 chains[String(words[0].dropFirst())] = []
                 if words[0] == ":INPUT" { entries.append(("INPUT", words[1] == "DROP")) }
-            } else if words[0] == "-A", let rule = FirewallRules.rule(words[2...], packet) {
+            } else if words[0] == "-A", let rule = FirewallRules.parseRule(words[2...], packet) {
                 chains[words[1], default: []].append(rule)
             }
         }
     }
 
     /// Splits a line into words. A quoted string is one word and retains its quotes, so that it is never mistaken for an option.
-    private static func words(of line: Substring) -> [String] {
+    private static func splitWords(of line: Substring) -> [String] {
         var words: [String] = [""]
         var (isQuoted, isEscaped): (Bool, Bool) = (false, false)
         for character in line {
@@ -35,7 +35,7 @@ extension FirewallRules {
     }
 
     /// Parses a rule. Returns nil for a rule that only counts, logs or marks.
-    private static func rule(_ words: ArraySlice<String>, _ packet: IncomingPacket) -> Rule? {
+    private static func parseRule(_ words: ArraySlice<String>, _ packet: IncomingPacket) -> Rule? {
         var rest: ArraySlice<String> = words
         var conditions: [Bool?] = []
         while var option = rest.popFirst() {
@@ -43,7 +43,7 @@ extension FirewallRules {
             if isNegated { option = rest.popFirst() ?? "" }
             if option == "-j" || option == "-g" {
                 let target: String = rest.first ?? ""
-                return action(target, returns: option == "-j").map {
+                return action(forTarget: target, isJump: option == "-j").map {
                     Rule(applies: allHold(conditions), action: $0)
                 }
             }
@@ -54,7 +54,7 @@ extension FirewallRules {
         return nil
     }
 
-    private static func action(_ target: String, returns: Bool) -> Action? {
+    private static func action(forTarget target: String, isJump returns: Bool) -> Action? {
         switch target {
         case "ACCEPT": .accept
         case "DROP", "REJECT": .drop
@@ -73,7 +73,7 @@ extension FirewallRules {
         case "--comment": return true
         case "-p": return value == packet.port.protocol.description
         case "-i": return packet.matchesDevice(by: value, wildcard: "+")
-        case "-s", "-d": return IncomingPacket.hasAddress(in: value)
+        case "-s", "-d": return IncomingPacket.matchesNetwork(value)
         case "--state", "--ctstate":
             return items.contains("NEW") ? true : items.contains("DNAT") ? nil : false
         case "--dst-type": return items.contains("LOCAL")

@@ -9,16 +9,18 @@ extension FirewallRules {
         var reader = NFTablesReader(packet: packet)
         let objects: [JSON] = ruleset["nftables"].list
         for set in objects.map({ $0["set"] }) where set != .null {
-            reader.sets[NFTablesReader.table(of: set) + "@" + (set["name"].text ?? "")] = set["elem"].list
+            reader.sets[NFTablesReader.tablePrefix(of: set) + "@" + (set["name"].text ?? "")] =
+                set["elem"].list
         }
         for chain in objects.map({ $0["chain"] }) where ["ip", "inet"].contains(chain["family"].text) {
-            let name: String = NFTablesReader.table(of: chain) + (chain["name"].text ?? "")
+            let name: String = NFTablesReader.tablePrefix(of: chain) + (chain["name"].text ?? "")
             chains[name] = []
             if chain["hook"].text == "input" { entries.append((name, chain["policy"].text == "drop")) }
         }
         for rule in objects.map({ $0["rule"] }) where rule != .null {
-            let table: String = NFTablesReader.table(of: rule)
-            chains[table + (rule["chain"].text ?? "")]? += reader.rules(rule["expr"].list, in: table)
+            let table: String = NFTablesReader.tablePrefix(of: rule)
+            chains[table + (rule["chain"].text ?? "")]? += reader.convertStatements(
+                rule["expr"].list, in: table)
         }
     }
 }
@@ -27,12 +29,12 @@ private struct NFTablesReader {
     let packet: IncomingPacket
     var sets: [String: [JSON]] = [:]
 
-    static func table(of object: JSON) -> String {
+    static func tablePrefix(of object: JSON) -> String {
         "\(object["family"].text ?? "") \(object["table"].text ?? "") "
     }
 
     /// Converts the statements of one nftables rule. A verdict map becomes one rule for each of its elements.
-    func rules(_ statements: [JSON], in table: String) -> [FirewallRules.Rule] {
+    func convertStatements(_ statements: [JSON], in table: String) -> [FirewallRules.Rule] {
         var conditions: [Bool?] = []
         for statement in statements {
             guard case .object(let members) = statement, let member = members.first else { continue }
@@ -42,7 +44,7 @@ private struct NFTablesReader {
             case "limit", "quota", "meter", "ct count": conditions.append(nil)
             case "match":
                 let operation: String = value["op"].text ?? ""
-                let isEqual: Bool? = matches(value["left"], value["right"], in: table)
+                let isEqual: Bool? = evaluateMatch(value["left"], value["right"], in: table)
                 conditions.append(
                     ["==", "in"].contains(operation) ? isEqual : operation == "!=" ? isEqual.map(!) : nil)
                 conditions.append(packetHasHeader(value["left"]))
@@ -50,17 +52,17 @@ private struct NFTablesReader {
                 return value["data"]["set"].list.map { element in
                     let pair: [JSON] = element.list + [.null, .null]
                     let own: [Bool?] = [
-                        packetHasHeader(value["key"]), matches(value["key"], pair[0], in: table),
+                        packetHasHeader(value["key"]), evaluateMatch(value["key"], pair[0], in: table),
                     ]
-                    return rule(pair[1], conditions + own, in: table)
+                    return makeRule(pair[1], conditions + own, in: table)
                 }
-            default: return [rule(statement, conditions, in: table)]
+            default: return [makeRule(statement, conditions, in: table)]
             }
         }
         return []
     }
 
-    private func rule(_ verdict: JSON, _ conditions: [Bool?], in table: String) -> FirewallRules.Rule {
+    private func makeRule(_ verdict: JSON, _ conditions: [Bool?], in table: String) -> FirewallRules.Rule {
         var (applies, action): (Bool?, FirewallRules.Action) = (FirewallRules.allHold(conditions), .accept)
         let member: JSON.Member? = if case .object(let members) = verdict { members.first } else { nil }
         let target: String = table + (member?.value["target"].text ?? "")
@@ -83,18 +85,19 @@ private struct NFTablesReader {
         return ["ip", "th", "ether", packet.port.protocol.description].contains(header)
     }
 
-    private func matches(_ field: JSON, _ value: JSON, in table: String) -> Bool? {
+    private func evaluateMatch(_ field: JSON, _ value: JSON, in table: String) -> Bool? {
         if let name = value.text, name.hasPrefix("@") {
-            return sets[table + name].flatMap { matches(field, .list($0), in: table) }
+            return sets[table + name].flatMap { evaluateMatch(field, .list($0), in: table) }
         }
         if case .list(let items) = value {
-            return FirewallRules.anyHolds(items.map { matches(field, $0, in: table) })
+            return FirewallRules.anyHolds(items.map { evaluateMatch(field, $0, in: table) })
         }
         for inner in [value["set"], value["elem"]["val"]] where inner != .null {
-            return matches(field, inner, in: table)
+            return evaluateMatch(field, inner, in: table)
         }
         if case .list(let fields) = field["concat"] {
-            return FirewallRules.allHold(zip(fields, value["concat"].list).map { matches($0, $1, in: table) })
+            return FirewallRules.allHold(
+                zip(fields, value["concat"].list).map { evaluateMatch($0, $1, in: table) })
         }
         let name: String? =
             field["payload"]["field"].text ?? field["meta"]["key"].text ?? field["ct"]["key"].text
@@ -111,7 +114,7 @@ private struct NFTablesReader {
         case "status": return value.text == "dnat" ? false : nil
         case "iif", "iifname": return value.text.flatMap { packet.matchesDevice(by: $0, wildcard: "*") }
         case "saddr", "daddr":
-            return (value.text ?? value["prefix"]["addr"].text).flatMap(IncomingPacket.hasAddress)
+            return (value.text ?? value["prefix"]["addr"].text).flatMap(IncomingPacket.matchesNetwork)
         case "sport": return value.integer.map { $0 < 1_024 } == true ? false : nil
         default: return nil
         }

@@ -27,7 +27,7 @@ package struct IncomingPacket {
 
     /// Returns true for `0.0.0.0/0`, false for loopback, multicast and broadcast networks, and otherwise nil, because the
     /// packet's addresses are unknown.
-    static func hasAddress(in network: String) -> Bool? {
+    static func matchesNetwork(_ network: String) -> Bool? {
         guard let first = UInt8(network.prefix { $0 != "." }) else { return nil }
         return network == "0.0.0.0/0" ? true : first == 127 || first >= 224 ? false : nil
     }
@@ -60,7 +60,7 @@ package struct FirewallRules {
     package var droppingChains: [String] {
         var known: [String: Set<Outcome>] = [:]
         return entries.filter { entry in
-            outcomes(of: entry.chain, depth: 0, &known).isSubset(
+            possibleOutcomes(of: entry.chain, depth: 0, &known).isSubset(
                 of: entry.dropsByDefault ? [.dropped, .returned] : [.dropped])
         }.map(\.chain)
     }
@@ -74,8 +74,9 @@ package struct FirewallRules {
         conditions.contains(true) ? true : conditions.contains(nil) ? nil : false
     }
 
-    private func outcomes(of chain: String, depth: Int, _ known: inout [String: Set<Outcome>]) -> Set<Outcome>
-    {
+    private func possibleOutcomes(of chain: String, depth: Int, _ known: inout [String: Set<Outcome>]) -> Set<
+        Outcome
+    > {
         if let found = known[chain] { return found }
         guard let rules = chains[chain], depth <= FirewallRules.depthMaximum else {
             return [.accepted, .returned]
@@ -88,9 +89,9 @@ package struct FirewallRules {
             case .accept: found.insert(.accepted)
             case .drop: found.insert(.dropped)
             case .return: found.insert(.returned)
-            case .goTo(let other): found.formUnion(outcomes(of: other, depth: depth + 1, &known))
+            case .goTo(let other): found.formUnion(possibleOutcomes(of: other, depth: depth + 1, &known))
             case .jump(let other):
-                let inner: Set<Outcome> = outcomes(of: other, depth: depth + 1, &known)
+                let inner: Set<Outcome> = possibleOutcomes(of: other, depth: depth + 1, &known)
                 found.formUnion(inner.subtracting([.returned]))
                 continues = inner.contains(.returned)
             }

@@ -18,7 +18,7 @@ struct HostFirewall {
 
     private let iptables: [(program: String, rules: String)]
     private let nftables: JSON?
-    private let device: String? = HostFirewall.defaultDevice()
+    private let device: String? = HostFirewall.defaultRouteInterface()
 
     init() {
         let isRoot: Bool = geteuid() == 0
@@ -26,23 +26,26 @@ struct HostFirewall {
         let hasLegacy: Bool = FileBytes.readText("/proc/net/ip_tables_names")?.isEmpty == false
         let programs: [String] = !isRoot ? [] : ["iptables"] + (hasLegacy ? ["iptables-legacy"] : [])
         iptables = programs.compactMap { program in
-            HostFirewall.output(of: program + "-save").map { (program, String(decoding: $0, as: UTF8.self)) }
+            HostFirewall.runSystemTool(program + "-save").map {
+                (program, String(decoding: $0, as: UTF8.self))
+            }
         }
         nftables =
             isRoot
-            ? HostFirewall.output(of: "nft", ["--json", "list", "ruleset"]).flatMap(JSON.init(parsing:)) : nil
+            ? HostFirewall.runSystemTool("nft", ["--json", "list", "ruleset"]).flatMap(JSON.init(parsing:))
+            : nil
     }
 
     var isReadable: Bool { !iptables.isEmpty || nftables != nil }
 
-    func obstacle(to port: ServicePort) -> PortBlock? {
+    func findBlock(of port: ServicePort) -> PortBlock? {
         let packet = IncomingPacket(port: port, device: device)
         for (program, rules) in iptables
         where !FirewallRules(iptables: rules, for: packet).droppingChains.isEmpty {
             if rules.split(separator: "\n").contains(where: { $0.hasPrefix(":ufw-user-input ") }),
                 HostFirewall.hasUFW
             {
-                return HostFirewall.ufwObstacle(port, isCertain: true)
+                return HostFirewall.ufwPortBlock(port, isCertain: true)
             }
             let command = "sudo \(program) -I INPUT -p \(port.protocol) --dport \(port.port) -j ACCEPT"
             return PortBlock(name: "iptables", command: command, isCertain: true)
@@ -51,30 +54,30 @@ struct HostFirewall {
             !chains.isEmpty
         {
             if chains[0].hasPrefix("inet firewalld ") {
-                return HostFirewall.firewalldObstacle(port, isCertain: true)
+                return HostFirewall.firewalldPortBlock(port, isCertain: true)
             }
-            return HostFirewall.nftablesObstacle(port, chains: chains, isCertain: true)
+            return HostFirewall.nftablesPortBlock(port, chains: chains, isCertain: true)
         }
         guard !isReadable else { return nil }
-        if HostFirewall.hasUFW { return HostFirewall.ufwObstacle(port, isCertain: false) }
+        if HostFirewall.hasUFW { return HostFirewall.ufwPortBlock(port, isCertain: false) }
         if HostFirewall.isServiceActive("firewalld") {
-            return HostFirewall.firewalldObstacle(port, isCertain: false)
+            return HostFirewall.firewalldPortBlock(port, isCertain: false)
         }
         guard HostFirewall.isServiceActive("nftables") else { return nil }
-        return HostFirewall.nftablesObstacle(port, chains: ["inet filter input"], isCertain: false)
+        return HostFirewall.nftablesPortBlock(port, chains: ["inet filter input"], isCertain: false)
     }
 
-    private static func ufwObstacle(_ port: ServicePort, isCertain: Bool) -> PortBlock {
+    private static func ufwPortBlock(_ port: ServicePort, isCertain: Bool) -> PortBlock {
         PortBlock(name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
     }
 
-    private static func firewalldObstacle(_ port: ServicePort, isCertain: Bool) -> PortBlock {
+    private static func firewalldPortBlock(_ port: ServicePort, isCertain: Bool) -> PortBlock {
         let command =
             "sudo firewall-cmd --permanent --add-port=\(port.port)/\(port.protocol) && sudo firewall-cmd --reload"
         return PortBlock(name: "firewalld", command: command, isCertain: isCertain)
     }
 
-    private static func nftablesObstacle(_ port: ServicePort, chains: [String], isCertain: Bool) -> PortBlock
+    private static func nftablesPortBlock(_ port: ServicePort, chains: [String], isCertain: Bool) -> PortBlock
     {
         let commands: [String] = chains.map { chain in
             let words: String = chain.split(separator: " ").map { ShellWord.quoted(String($0)) }.joined(
@@ -95,7 +98,7 @@ struct HostFirewall {
         return lstat("/run/systemd/units/invocation:\(service).service", &status) == 0
     }
 
-    private static func output(of name: String, _ arguments: [String] = []) -> [UInt8]? {
+    private static func runSystemTool(_ name: String, _ arguments: [String] = []) -> [UInt8]? {
         guard
             let program = ProgramSearch.findExecutable(
                 name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
@@ -106,7 +109,7 @@ struct HostFirewall {
         return run?.hasSucceeded == true ? run?.output : nil
     }
 
-    private static func defaultDevice() -> String? {
+    private static func defaultRouteInterface() -> String? {
         let routes: [[Substring]] = (FileBytes.readText("/proc/net/route") ?? "").split(separator: "\n").map {
             $0.split(whereSeparator: \.isWhitespace)
         }

@@ -16,15 +16,15 @@ enum PortProbe {
     /// Returns the endpoints of each group in which every endpoint refuses the connection or doesn't respond.
     ///
     /// - Parameter groups: one group per port, listing that port's addresses. A group that can't be probed counts as having responded.
-    static func unresponsiveEndpoints(among groups: [[Endpoint]]) -> Set<Endpoint> {
+    static func unresponsiveEndpoints(in groups: [[Endpoint]]) -> Set<Endpoint> {
         var unanswered: Set<Endpoint> = []
         for start in stride(from: 0, to: groups.count, by: groupsMaximum) {
-            unanswered.formUnion(probe(Array(groups[start...].prefix(groupsMaximum))).joined())
+            unanswered.formUnion(unresponsiveGroups(Array(groups[start...].prefix(groupsMaximum))).joined())
         }
         return unanswered
     }
 
-    private static func probe(_ groups: [[Endpoint]]) -> [[Endpoint]] {
+    private static func unresponsiveGroups(_ groups: [[Endpoint]]) -> [[Endpoint]] {
         var answered: Set<Int> = []
         var waiting: [(group: Int, socket: Int32)] = []
         for (group, endpoints) in groups.enumerated() {

@@ -12,7 +12,7 @@ package enum InstanceProcesses {
     /// Builds the query for the processes of `workloads`.
     ///
     /// - Parameter signal: a signal to send to the program of each running instance.
-    package static func query(about workloads: [WorkloadName], signal: Int32? = nil) -> HostQuery {
+    package static func makeProcessQuery(about workloads: [WorkloadName], signal: Int32? = nil) -> HostQuery {
         let details: JSON = .object([
             "workloads": .list(workloads.map { .text($0.description) }),
             "signal": signal.map { .number(Int($0)) } ?? .null,
@@ -22,7 +22,9 @@ package enum InstanceProcesses {
 
     /// Answers a process query with an object for each process: `workload`, `instance`, `user`, `pid`, `parent` and `command`. If
     /// the query has a signal, sends that signal instead and returns an empty list.
-    static func answer(_ query: HostQuery, _ paths: MeshPaths, covers: (String) -> Bool) throws -> JSON {
+    static func answerProcessQuery(
+        _ query: HostQuery, _ paths: MeshPaths, mayOperate covers: (String) -> Bool
+    ) throws -> JSON {
         let names = Set(query.details["workloads"].list.compactMap(\.text))
         guard names.allSatisfy(covers) else {
             throw CommandError(
@@ -43,10 +45,12 @@ package enum InstanceProcesses {
             return .list([])
         }
         let children: [Int32: [ListedProcess]] = Dictionary(grouping: ListedProcess.all(), by: \.parent)
-        return .list(instances.flatMap { rows(of: $0, children) })
+        return .list(instances.flatMap { processRows(of: $0, children) })
     }
 
-    private static func rows(of instance: ManagedWorkload, _ children: [Int32: [ListedProcess]]) -> [JSON] {
+    private static func processRows(of instance: ManagedWorkload, _ children: [Int32: [ListedProcess]])
+        -> [JSON]
+    {
         var pending: [ListedProcess] = children[instance.process] ?? []
         var found: [ListedProcess] = []
         while let process = pending.popLast() {
@@ -77,11 +81,12 @@ private struct ListedProcess {
     static func all() -> [ListedProcess] {
         FileBytes.entryNames(inDirectory: "/proc").compactMap { Int32($0) }.compactMap { id in
             let lines: [Substring] = (FileBytes.readText("/proc/\(id)/status") ?? "").split(separator: "\n")
-            func field(_ name: String) -> String? {
+            func statusField(_ name: String) -> String? {
                 lines.first { $0.hasPrefix(name) }?.split(separator: "\t").dropFirst().first.map(String.init)
             }
-            return field("PPid:").flatMap { Int32($0) }.map {
-                ListedProcess(id: id, parent: $0, name: field("Name:") ?? "", user: field("Uid:") ?? "")
+            return statusField("PPid:").flatMap { Int32($0) }.map {
+                ListedProcess(
+                    id: id, parent: $0, name: statusField("Name:") ?? "", user: statusField("Uid:") ?? "")
             }
         }
     }

@@ -35,11 +35,11 @@ package enum PsReport {
         let waiting: [WaitingWorkload] =
             ((try? WaitingWorkload.blockedOnHomeHost(DomainHosts(own: runner))) ?? [])
             + (domain.flatMap { try? WaitingWorkload.all($0) } ?? [])
-        let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
-        let view = try DomainView(knowing: hosts, runner.paths, by: domain)
+        let list = try LocalPsEntries([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        let view = try DomainQuerySession(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.hasProblem) ? 1 : 0
-        func programs(_ row: PsRow) -> [ProgramStatus] {
+        func programStatuses(_ row: PsRow) -> [ProgramStatus] {
             row.kept.process == 0
                 ? [] : Instance.programStatuses(ofLauncher: row.kept.process, in: runner.paths)
         }
@@ -48,10 +48,11 @@ package enum PsReport {
         let entrances: [WorkloadName: ExternalEndpoints] = specs.mapValues(ExternalEndpoints.init)
         guard !isJSON else {
             let members = rows.map {
-                $0.addingHostState(PsReport.json($0.kept, waits: $0.waits, programs($0))).addingMembers([
-                    "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
-                    "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
-                ])
+                $0.addingHostState(PsReport.instanceJSON($0.kept, waits: $0.waits, programStatuses($0)))
+                    .addingMembers([
+                        "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
+                        "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
+                    ])
             }
             let lists: [JSON.Member] = [
                 .init(key: "workloads", value: .list(members)),
@@ -71,9 +72,11 @@ package enum PsReport {
             }
             table.addRow(
                 [kept.slot.description] + row.stateAndDuration + ["\(kept.restarts)"] + host + [
-                    PsReport.truncated(kept.lastEnd), kept.source,
+                    PsReport.truncatedExitText(kept.lastEnd), kept.source,
                 ])
-            for program in programs(row) { table.addRow(PsReport.row(program, host: host.map { _ in "" })) }
+            for program in programStatuses(row) {
+                table.addRow(PsReport.programRowCells(program, host: host.map { _ in "" }))
+            }
         }
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
         let troubles = (scales + list.setbacks + rows.compactMap(\.problemDescription)).map {
@@ -85,14 +88,14 @@ package enum PsReport {
     }
 
     /// The instances of all hosts.
-    package static func rows(_ runner: RunnerClient) throws -> [PsRow] {
+    package static func allInstanceRows(_ runner: RunnerClient) throws -> [PsRow] {
         let domain: DomainHosts? = try DomainHosts(runner)
-        let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
-        return PsRow.all(list, in: try DomainView(knowing: HostSelection(), runner.paths, by: domain))
+        let list = try LocalPsEntries([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        return PsRow.all(list, in: try DomainQuerySession(knowing: HostSelection(), runner.paths, by: domain))
     }
 
     /// The row of a program, shown below its workload.
-    private static func row(_ program: ProgramStatus, host: [String]) -> [String] {
+    private static func programRowCells(_ program: ProgramStatus, host: [String]) -> [String] {
         let duration = program.isRunning ? WallTime.currentSeconds() - Int(program.since / 1000) : 0
         let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
         return [
@@ -100,19 +103,21 @@ package enum PsReport {
             program.isRunning ? HumanReadable.duration(seconds: max(0, duration)) : "",
             "\(program.restarts)",
         ]
-            + host + [program.lastEnd.map(PsReport.text) ?? "-", ""]
+            + host + [program.lastEnd.map(PsReport.exitDescription) ?? "-", ""]
     }
 
-    private static func text(_ waitStatus: Int32) -> String {
+    private static func exitDescription(waitStatus: Int32) -> String {
         waitStatus & 0x7F == 0 ? "exit code \(waitStatus >> 8 & 0xFF)" : "signal \(waitStatus & 0x7F)"
     }
 
     /// Shortens an exit description to 60 characters for the table. Returns `-` for an empty one.
-    private static func truncated(_ end: String) -> String {
+    private static func truncatedExitText(_ end: String) -> String {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }
 
-    private static func json(_ kept: ManagedWorkload, waits: String?, _ programs: [ProgramStatus]) -> JSON {
+    private static func instanceJSON(_ kept: ManagedWorkload, waits: String?, _ programs: [ProgramStatus])
+        -> JSON
+    {
         .object([
             "workload": .text(kept.workload.description), "instance": .number(Int(kept.number) + 1),
             "state": .text(kept.state.rawValue),
@@ -129,7 +134,8 @@ package enum PsReport {
                     .object([
                         "name": .text($0.name), "running": .bool($0.isRunning),
                         "restarts": .number(Int(clamping: $0.restarts)),
-                        "last_end": $0.lastEnd.map { .text(PsReport.text($0)) } ?? .null,
+                        "last_end": $0.lastEnd.map { .text(PsReport.exitDescription(waitStatus: $0)) }
+                            ?? .null,
                     ])
                 }),
             "ready": .bool(kept.state == .running && !kept.isUnready),

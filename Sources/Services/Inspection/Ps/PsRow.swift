@@ -19,7 +19,7 @@ package struct PsRow {
     /// Whether the instance's host isn't responding. Such a row is listed only if no other host has taken the instance over.
     package var isLost = false
 
-    static func all(_ list: WorkloadList, in view: DomainView) -> [PsRow] {
+    static func all(_ list: LocalPsEntries, in view: DomainQuerySession) -> [PsRow] {
         var rows = view.includesOwn ? list.rows.map { PsRow(kept: $0, waits: list.waits[$0.slot]) } : []
         let others = view.known.filter { $0.hostStatus.host != view.own }
         guard !others.isEmpty else { return rows }

@@ -28,21 +28,21 @@ package struct RecordLine {
     package init?(_ line: UnsafeRawBufferPointer) {
         guard line.first == UInt8(ascii: "{"), line.last == UInt8(ascii: "}") else { return nil }
         var position = 0
-        func value(_ name: StaticString) -> Range<Int>? {
+        func nextValueRange(_ name: StaticString) -> Range<Int>? {
             guard let start = line.index(of: name, from: position) else { return nil }
             let first = start + name.utf8CodeUnitCount
-            guard let end = RecordLine.end(of: line, from: first) else { return nil }
+            guard let end = RecordLine.endOfValue(in: line, from: first) else { return nil }
             position = end
             if line[first] == UInt8(ascii: "\"") { return (first + 1)..<end }
             // Treat `null` as an empty string.
             return line[first] == UInt8(ascii: "n") ? first..<first : first..<end
         }
-        guard let time = value(#""time":"#), let event = value(#""event":"#),
-            let flow = value(#""flow_id":"#), let direction = value(#""direction":"#),
-            let flowProtocol = value(#""protocol":"#), let port = value(#""port":"#),
-            let source = value(#""identity":"#), value(#""addr":"#) != nil,
-            let destination = value(#""identity":"#), let address = value(#""addr":"#),
-            let sent = value(#""bytes_sent":"#), let received = value(#""bytes_recv":"#)
+        guard let time = nextValueRange(#""time":"#), let event = nextValueRange(#""event":"#),
+            let flow = nextValueRange(#""flow_id":"#), let direction = nextValueRange(#""direction":"#),
+            let flowProtocol = nextValueRange(#""protocol":"#), let port = nextValueRange(#""port":"#),
+            let source = nextValueRange(#""identity":"#), nextValueRange(#""addr":"#) != nil,
+            let destination = nextValueRange(#""identity":"#), let address = nextValueRange(#""addr":"#),
+            let sent = nextValueRange(#""bytes_sent":"#), let received = nextValueRange(#""bytes_recv":"#)
         else { return nil }
         bytes = line
         self.time = time
@@ -72,7 +72,7 @@ package struct RecordLine {
     private static let cut: StaticString = #"","event":"cut","after":""#
 
     /// Returns the last hash of a deleted file if `line` is the notice of that deletion, or nil for any other line.
-    static func end(ofCut line: UnsafeRawBufferPointer) -> [UInt8]? {
+    static func deletedFileHash(in line: UnsafeRawBufferPointer) -> [UInt8]? {
         let start = 33 + cut.utf8CodeUnitCount
         guard hasEvent(line, cut), line.count > start + 64 else { return nil }
         return [UInt8](hex: String(decoding: line[start..<(start + 64)], as: UTF8.self))
@@ -97,13 +97,13 @@ package struct RecordLine {
     }
 
     /// Appends the raw bytes in `range` to `key`, followed by a zero byte.
-    func append(_ range: Range<Int>, to key: inout [UInt8]) {
+    func appendBytes(_ range: Range<Int>, to key: inout [UInt8]) {
         key.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[range]))
         key.append(0)
     }
 
     /// Parses `range` as a decimal number. Returns 0 if it isn't a number, and `Int.max` on overflow.
-    func number(_ range: Range<Int>) -> Int {
+    func parseNumber(_ range: Range<Int>) -> Int {
         var value = 0
         for byte in bytes[range] {
             guard (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) else { return 0 }
@@ -121,7 +121,7 @@ package struct RecordLine {
     }
 
     /// Returns the end offset of the value that starts at `first`: a string's closing quotation mark, or the byte after a number.
-    private static func end(of line: UnsafeRawBufferPointer, from first: Int) -> Int? {
+    private static func endOfValue(in line: UnsafeRawBufferPointer, from first: Int) -> Int? {
         guard first < line.count, let base = line.baseAddress else { return nil }
         var position = first
         guard line[first] == UInt8(ascii: "\"") else {

@@ -11,7 +11,7 @@ package struct EgressProblem {
     package let error: ConfigurationError
 
     /// Returns the egress problems that `configurations` have on this host.
-    package static func all(in configurations: [WorkloadConfiguration]) -> [EgressProblem] {
+    package static func problems(in configurations: [WorkloadConfiguration]) -> [EgressProblem] {
         let routes = HostRoutes(
             routes: FileBytes.readText("/proc/net/route") ?? "",
             ipv6Addresses: FileBytes.readText("/proc/net/if_inet6") ?? "")

@@ -17,18 +17,18 @@ extension WorkloadConfiguration {
         self.isNamed = isNamed
         version = json["version"].text ?? ""
         for entry in json["serves"].list {
-            guard let port = WorkloadConfiguration.port(entry["port"]),
+            guard let port = WorkloadConfiguration.parsePortNumber(entry["port"]),
                 let flowProtocol = entry["protocol"].text.flatMap(FlowProtocol.init(named:))
             else { return nil }
             let served = ServicePort(port, flowProtocol)
             serves.append(served)
             httpPorts[served] = entry["http"].text.flatMap(HTTPProtocol.init)
-            if let target = WorkloadConfiguration.port(entry["to"]), target != port {
+            if let target = WorkloadConfiguration.parsePortNumber(entry["to"]), target != port {
                 targets[served] = target
             }
         }
         for entry in json["accepts"].list {
-            let ports = entry["ports"].list.map(WorkloadConfiguration.port)
+            let ports = entry["ports"].list.map(WorkloadConfiguration.parsePortNumber)
             guard let text = entry["from"].text, !ports.contains(nil),
                 let requests = try? entry["requests"].list.map({ try RequestRule(parsing: $0.text ?? "") }),
                 let from = try? IdentityPattern(parsing: text, namespace: namespace, trustDomain: nil)
@@ -60,7 +60,7 @@ extension WorkloadConfiguration {
         }
     }
 
-    private static func port(_ json: JSON) -> UInt16? {
+    private static func parsePortNumber(_ json: JSON) -> UInt16? {
         json.integer.flatMap { UInt16(exactly: $0) }.flatMap { $0 > 0 ? $0 : nil }
     }
 }

@@ -15,7 +15,7 @@ package enum StatusReport {
     package static func text(_ instances: [Instance], _ host: HostMetrics, isDetailed: Bool) -> String {
         let programs = instances.map { ProgramMetrics($0, host) }
         let troubled = instances.filter { $0.stateStoreProblem?.stops == true || isDetailed }
-        return StatusReport.table(instances, programs) + (isDetailed ? "" : host.troubleLines)
+        return StatusReport.instanceTable(instances, programs) + (isDetailed ? "" : host.troubleLines)
             + troubled.map(\.stateProblemText).joined() + instances.map(missingProtectionsText).joined()
             + (isDetailed ? zip(instances, programs).map(StatusReport.detailsText).joined() : "")
     }
@@ -31,7 +31,7 @@ package enum StatusReport {
             + lines.map { "  \(Table.sanitized($0))\n" }.joined()
     }
 
-    private static func table(_ instances: [Instance], _ programs: [ProgramMetrics]) -> String {
+    private static func instanceTable(_ instances: [Instance], _ programs: [ProgramMetrics]) -> String {
         let hasPrograms = programs.contains(where: \.isKnown)
         var table = Table(
             [

@@ -8,33 +8,34 @@ package enum RequestsReport {
     /// Returns an instance's request statistics since the sample `before`. If `before` is nil or from another sidecar process,
     /// they cover the sidecar's whole uptime.
     static func rows(of sample: TopSample, since before: TopSample?) -> [JSON] {
-        let (old, seconds): (TopSample?, Double) = sample.interval(since: before)
-        func number(_ value: Double?) -> JSON {
+        let (old, seconds): (TopSample?, Double) = sample.baselineAndSeconds(since: before)
+        func roundedJSONNumber(_ value: Double?) -> JSON {
             value.flatMap { Int(exactly: $0.rounded()) }.map(JSON.number) ?? .null
         }
         return sample.requests.sorted {
             ($0.key.caller, $0.key.port, $0.key.rule) < ($1.key.caller, $1.key.port, $1.key.rule)
         }
         .map { key, total in
-            let series: RequestSeries = total.subtracting(old?.requests[key])
+            let series: HTTPRequestStatistics = total.subtracting(old?.requests[key])
             return .object([
                 "workload": .text(sample.instance.workload), "instance": .text(sample.instance.id),
                 "caller": .text(key.caller), "port": .number(key.port), "rule": .text(key.rule),
-                "span_ms": number(seconds * 1_000), "requests": number(series.requests),
-                "errors": number(series.errors),
-                "refused": number(series.refused), "p50_us": number(series.latency(0.5).map { $0 * 1e6 }),
-                "p99_us": number(series.latency(0.99).map { $0 * 1e6 }),
+                "span_ms": roundedJSONNumber(seconds * 1_000), "requests": roundedJSONNumber(series.requests),
+                "errors": roundedJSONNumber(series.errors),
+                "refused": roundedJSONNumber(series.refused),
+                "p50_us": roundedJSONNumber(series.latency(atQuantile: 0.5).map { $0 * 1e6 }),
+                "p99_us": roundedJSONNumber(series.latency(atQuantile: 0.99).map { $0 * 1e6 }),
             ])
         }
     }
 
-    /// - Parameter reports: each host's `TopWatch` report. The host name is nil for the local host.
+    /// - Parameter reports: each host's `TopSampler` report. The host name is nil for the local host.
     package static func rows(in reports: [(host: String?, report: JSON)]) -> [JSON] {
         reports.flatMap { host, report in report["requests"].list.map { $0.taggedWithHost(host) } }
     }
 
     /// Formats `rows` as a table, or returns an empty string if there are none. Omits the HOST column if `ownHost` is nil.
-    package static func text(_ rows: [JSON], ownHost: String?) -> String {
+    package static func tableText(_ rows: [JSON], ownHost: String?) -> String {
         guard !rows.isEmpty else { return "" }
         var table = Table(
             [
@@ -51,17 +52,17 @@ package enum RequestsReport {
             ]
             let counts: [String] = ["errors", "refused"].map { "\(row[$0].integer ?? 0)" }
             let latencies: [String] = ["p50_us", "p99_us"].map { key in
-                row[key].integer.map { TopWatch.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
+                row[key].integer.map { TopSampler.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
             }
             let host: [String] = ownHost.map { [row["host"].text ?? $0] } ?? []
-            table.addRow(names + [TopWatch.formatOneDecimal(rate)] + counts + latencies + host)
+            table.addRow(names + [TopSampler.formatOneDecimal(rate)] + counts + latencies + host)
         }
         return "\n" + table.text
     }
 
     package static func commandOutput(hosts: HostSelection, _ paths: MeshPaths) throws -> CommandOutput {
-        var view = try DomainView(hosts, paths, about: nil) { true }
-        let rows: [JSON] = rows(in: try TopWatch.reports(of: nil, in: &view))
+        var view = try DomainQuerySession(hosts, paths, about: nil) { true }
+        let rows: [JSON] = rows(in: try TopSampler.collectReports(of: nil, in: &view))
         return view.addingHostWarnings(CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
     }
 }

@@ -22,7 +22,7 @@ struct TopSample {
     var program = ProgramMetrics(.null)
     let recordsLost: Int
     let isPressed: Bool
-    let requests: [RequestSeries.Key: RequestSeries]
+    let requests: [HTTPRequestStatistics.Key: HTTPRequestStatistics]
     /// The time of the sample, in milliseconds of a monotonic clock.
     let takenAt: Int
 
@@ -35,7 +35,7 @@ struct TopSample {
         var programProcessor: Double?
     }
 
-    static func all(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
+    static func sampleAllInstances(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         let host = HostMetrics(paths)
@@ -63,7 +63,7 @@ struct TopSample {
         memory = processes.reduce(0) { $0 + TopSample.roundedInteger(sums[$1 + "_resident_memory_bytes"]) }
         recordsLost = TopSample.roundedInteger(sums["mesh_records_lost"])
         isPressed = (sums["mesh_records_pressed"] ?? 0) > 0
-        requests = RequestSeries.all(in: metrics)
+        requests = HTTPRequestStatistics.parseAll(fromMetrics: metrics)
         takenAt = time
     }
 
@@ -87,7 +87,7 @@ struct TopSample {
 
     /// Returns the baseline sample and the seconds since it. If `before` is nil or from another sidecar process, returns no
     /// baseline and the uptime.
-    func interval(since before: TopSample?) -> (old: TopSample?, seconds: Double) {
+    func baselineAndSeconds(since before: TopSample?) -> (old: TopSample?, seconds: Double) {
         let isSame =
             before?.instance.report["sidecar_pid"] == instance.report["sidecar_pid"]
             && before?.processor ?? .infinity <= processor
@@ -99,7 +99,7 @@ struct TopSample {
     }
 
     func rates(since before: TopSample?) -> Rates {
-        let (old, seconds): (TopSample?, Double) = interval(since: before)
+        let (old, seconds): (TopSample?, Double) = baselineAndSeconds(since: before)
         return Rates(
             opened: (opened - (old?.opened ?? 0)) / seconds, sent: (sent - (old?.sent ?? 0)) / seconds,
             received: (received - (old?.received ?? 0)) / seconds,

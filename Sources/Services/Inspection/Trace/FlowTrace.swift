@@ -29,8 +29,8 @@ package struct FlowTrace {
         }
 
         var event: String { isLive ? "live" : record["event"].text ?? "?" }
-        var sentText: Int? { record["bytes_sent"].integer }
-        var received: Int? { record["bytes_recv"].integer }
+        var bytesSent: Int? { record["bytes_sent"].integer }
+        var bytesReceived: Int? { record["bytes_recv"].integer }
         var isFinalRecord: Bool { event == "close" || event == "refused" }
     }
 
@@ -53,7 +53,8 @@ package struct FlowTrace {
 
     /// Adds a record of this flow. Returns false if the record doesn't state whether the caller or the callee reported it.
     @discardableResult
-    mutating func add(_ record: JSON, workload: String, instance: String, isLive: Bool = false) -> Bool {
+    mutating func addRecord(_ record: JSON, workload: String, instance: String, isLive: Bool = false) -> Bool
+    {
         guard let side = FlowTrace.side(of: record) else { return false }
         if record["event"].text == "minute", !isLive, entries.count >= FlowTrace.entriesMaximum {
             omitted += 1
@@ -94,43 +95,43 @@ package struct FlowTrace {
     var differences: [Difference] {
         guard let caller = latestEntry(.caller), let callee = latestEntry(.callee) else { return [] }
         var found: [Difference] = []
-        func compare(_ what: String, _ caller: String?, _ callee: String?) {
+        func recordIfDifferent(_ what: String, _ caller: String?, _ callee: String?) {
             guard let caller, let callee, !caller.isEmpty, !callee.isEmpty, caller != callee else { return }
             found.append(Difference(what: what, caller: caller, callee: callee))
         }
         for (name, key) in [("source", "src"), ("destination", "dst")] {
-            compare(
+            recordIfDifferent(
                 "\(name) identity", caller.record[key]["identity"].text, callee.record[key]["identity"].text)
-            compare(
+            recordIfDifferent(
                 "\(name) version", caller.record[key]["version"].text, callee.record[key]["version"].text)
         }
-        compare("protocol", caller.record["protocol"].text, callee.record["protocol"].text)
-        compare(
+        recordIfDifferent("protocol", caller.record["protocol"].text, callee.record["protocol"].text)
+        recordIfDifferent(
             "port", caller.record["port"].integer.map(String.init),
             callee.record["port"].integer.map(String.init))
-        compare("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
-        compare(
+        recordIfDifferent("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
+        recordIfDifferent(
             "policy head", FlowTrace.policyHeadText(caller.record), FlowTrace.policyHeadText(callee.record))
-        compare("state", FlowTrace.state(caller), FlowTrace.state(callee))
+        recordIfDifferent("state", FlowTrace.openOrEndedText(caller), FlowTrace.openOrEndedText(callee))
         // Compare byte counts only after both sides have closed, because an open flow may have bytes in transit.
         guard caller.isFinalRecord, callee.isFinalRecord else { return found }
-        compare("reason", caller.record["reason"].text, callee.record["reason"].text)
-        if caller.sentText != callee.received {
-            compare(
-                "bytes to the callee", FlowTrace.sentText(caller.sentText),
-                FlowTrace.receivedText(callee.received))
+        recordIfDifferent("reason", caller.record["reason"].text, callee.record["reason"].text)
+        if caller.bytesSent != callee.bytesReceived {
+            recordIfDifferent(
+                "bytes to the callee", FlowTrace.sentBytesText(caller.bytesSent),
+                FlowTrace.receivedBytesText(callee.bytesReceived))
         }
-        if caller.received != callee.sentText {
-            compare(
-                "bytes to the caller", FlowTrace.receivedText(caller.received),
-                FlowTrace.sentText(callee.sentText))
+        if caller.bytesReceived != callee.bytesSent {
+            recordIfDifferent(
+                "bytes to the caller", FlowTrace.receivedBytesText(caller.bytesReceived),
+                FlowTrace.sentBytesText(callee.bytesSent))
         }
         return found
     }
 
-    private static func sentText(_ count: Int?) -> String? { count.map { "sent \($0)" } }
-    private static func receivedText(_ count: Int?) -> String? { count.map { "received \($0)" } }
-    private static func state(_ entry: Entry) -> String { entry.isFinalRecord ? "ended" : "open" }
+    private static func sentBytesText(_ count: Int?) -> String? { count.map { "sent \($0)" } }
+    private static func receivedBytesText(_ count: Int?) -> String? { count.map { "received \($0)" } }
+    private static func openOrEndedText(_ entry: Entry) -> String { entry.isFinalRecord ? "ended" : "open" }
 
     private static func policyHeadText(_ record: JSON) -> String? {
         let head = record["policy"]["head"]
@@ -150,13 +151,15 @@ package struct FlowSearch {
 
     package init(prefix: String) { self.prefix = prefix.lowercased() }
 
-    package mutating func add(_ record: JSON, workload: String, instance: String, isLive: Bool = false) {
+    package mutating func addIfMatching(
+        _ record: JSON, workload: String, instance: String, isLive: Bool = false
+    ) {
         guard let id = record["flow_id"].text, id.hasPrefix(prefix) else { return }
         guard traces[id] != nil || traces.count < FlowSearch.flowsMaximum else {
             isCrowded = true
             return
         }
-        traces[id, default: FlowTrace(id: id)].add(
+        traces[id, default: FlowTrace(id: id)].addRecord(
             record, workload: workload, instance: instance, isLive: isLive)
     }
 }

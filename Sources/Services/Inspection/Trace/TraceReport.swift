@@ -25,9 +25,10 @@ package struct TraceReport {
         guard let entry = trace.latestEntry(.caller) ?? trace.latestEntry(.callee) else {
             return "flow \(trace.id)"
         }
-        let flow = Flow(json: entry.record)
+        let flow = FlowRecordJSON(json: entry.record)
         let port = "\(entry.record["port"].integer ?? 0)/\(entry.record["protocol"].text ?? "?")"
-        return "flow \(trace.id): \(flow.name("src")) -> \(flow.name("dst")) \(port)"
+        return
+            "flow \(trace.id): \(flow.workloadOrAddress(ofEnd: "src")) -> \(flow.workloadOrAddress(ofEnd: "dst")) \(port)"
     }
 
     /// The summary of both ends: the identities, listed once, and the addresses and verdict that each end recorded. Mismatched
@@ -43,10 +44,10 @@ package struct TraceReport {
         }
         for side in FlowTrace.Side.allCases {
             guard let entry = trace.latestEntry(side) else { continue }
-            func address(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
+            func endpointAddress(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
             facts.addRow([
                 side.rawValue,
-                "\(entry.workload) (\(entry.instance.prefix(8))) saw \(address("src")) -> \(address("dst")), "
+                "\(entry.workload) (\(entry.instance.prefix(8))) saw \(endpointAddress("src")) -> \(endpointAddress("dst")), "
                     + "\(entry.record["verdict"].text ?? "?") by \(entry.record["rule"].text ?? "?")",
             ])
         }
@@ -58,8 +59,8 @@ package struct TraceReport {
         var table = Table(["TIME", "END", "EVENT", ">SENT", ">RECEIVED", ">AGE", "REASON"])
         for entry in trace.entries {
             table.addRow([
-                entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.sentText),
-                HumanReadable.bytes(entry.received),
+                entry.time, entry.side.rawValue, entry.event, HumanReadable.bytes(entry.bytesSent),
+                HumanReadable.bytes(entry.bytesReceived),
                 HumanReadable.duration(milliseconds: entry.record["duration_ms"].integer),
                 entry.record["reason"].text ?? "",
             ])
@@ -107,9 +108,9 @@ package struct TraceReport {
     }
 }
 
-extension Flow {
+extension FlowRecordJSON {
     /// Returns the workload name of the flow's `src` or `dst` end, or its address if that end is outside the mesh.
-    func name(_ key: String) -> String {
+    func workloadOrAddress(ofEnd key: String) -> String {
         let end = json[key]
         guard let identity = end["identity"].text, !identity.isEmpty else { return end["addr"].text ?? "?" }
         return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity

@@ -10,7 +10,7 @@ import Workloads
 package struct ReportedRefusal {
     /// The workload whose sidecar reported the refusal: `namespace/name`.
     let workload: String
-    let record: Flow
+    let record: FlowRecordJSON
     /// The time of the newest occurrence.
     var time: String
     package var count = 1
@@ -31,14 +31,14 @@ package struct ReportedRefusal {
             + [record.json["port"].integer.map(String.init) ?? "", rule]
     }
 
-    package func workloadName(_ end: String) -> WorkloadName? {
+    package func workloadName(ofEnd end: String) -> WorkloadName? {
         record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
     }
 
     /// The destination that the caller tried to reach, such as `web.mesh:81`, `example.com` or an address.
     package var attemptedDestination: String {
         if let tried = record.json["tried"].text { return tried }
-        guard let callee = workloadName("dst") else { return record.json["dst"]["addr"].text ?? "?" }
+        guard let callee = workloadName(ofEnd: "dst") else { return record.json["dst"]["addr"].text ?? "?" }
         let own = workload.split(separator: "/").first.map(String.init) ?? ""
         return MeshDNSNames.dnsName(callee, namespace: own) + ":\(record.json["port"].integer ?? 0)"
     }
@@ -58,12 +58,12 @@ package struct ReportedRefusal {
     /// The suggested fix. If the callee's configuration is known, a fix computed from it is preferred; otherwise the fix in the
     /// record is. Either falls back to the other, so that older records get a fix too.
     var fix: String? {
-        if isCalleeManaged, let callee = workloadName("dst"), rule == RefusalAdvice.notRunning {
+        if isCalleeManaged, let callee = workloadName(ofEnd: "dst"), rule == RefusalAdvice.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
         }
         var refusal = RefusalAdvice.Refusal(
-            rule: rule, direction: isOutbound ? .outbound : .inbound, source: workloadName("src"),
-            destination: workloadName("dst"), address: record.json["dst"]["addr"].text ?? "",
+            rule: rule, direction: isOutbound ? .outbound : .inbound, source: workloadName(ofEnd: "src"),
+            destination: workloadName(ofEnd: "dst"), address: record.json["dst"]["addr"].text ?? "",
             port: UInt16(clamping: record.json["port"].integer ?? 0),
             flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
         refusal.callee = callee
@@ -78,7 +78,7 @@ package struct ReportedRefusal {
         }
         let often = count > 1 ? " (\(count) times)" : ""
         let caller =
-            workloadName("src").map(\.description)
+            workloadName(ofEnd: "src").map(\.description)
             ?? (isOutbound ? workload : "\(WorkloadName.outsideClients)")
         let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")
         let lines =
@@ -102,7 +102,7 @@ package struct ReportedRefusal {
 }
 
 extension ReportedRefusal {
-    /// The refusal as `HostReports` transmits it.
+    /// The refusal as `InspectionQueryHandler` transmits it.
     var report: JSON {
         .object([
             "workload": .text(workload), "record": record.json, "foreseen": .bool(isForeseen),
@@ -112,7 +112,7 @@ extension ReportedRefusal {
 
     package init(_ report: JSON, of host: String?) {
         self.init(
-            workload: report["workload"].text ?? "", record: Flow(json: report["record"]),
+            workload: report["workload"].text ?? "", record: FlowRecordJSON(json: report["record"]),
             time: report["time"].text ?? "",
             count: report["count"].integer ?? 1, isForeseen: report["foreseen"].bool == true, host: host)
     }

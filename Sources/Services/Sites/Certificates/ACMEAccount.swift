@@ -13,11 +13,11 @@ struct ACMEAccount {
     let key: String
 
     /// Generates a new account key, and returns a record with the key and its thumbprint (RFC 7638).
-    static func generateRecord() throws -> SiteRecord {
-        var record = SiteRecord(.account)
-        record.key = try SiteTool.newKey()
+    static func generateRecord() throws -> SiteCredentialRecord {
+        var record = SiteCredentialRecord(.account)
+        record.key = try SiteTool.generateP256Key()
         record.source = base64URL(
-            SHA256.hash(Array(try ACMEAccount(key: record.key).publicKey().description.utf8)))
+            SHA256.hash(Array(try ACMEAccount(key: record.key).publicKeyJWK().description.utf8)))
         return record
     }
 
@@ -26,7 +26,7 @@ struct ACMEAccount {
             Base64.encode(Array(bytes)).filter { $0 != "=" }.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })
     }
 
-    private func publicKey() throws -> JSON {
+    private func publicKeyJWK() throws -> JSON {
         // A SEC 1 private key ends with the two coordinates of the public key.
         guard let point = X509Summary.pemBlock("EC PRIVATE KEY", in: key)?.suffix(64), point.count == 64
         else {
@@ -45,7 +45,7 @@ struct ACMEAccount {
     func register(_ email: String, at directory: String, roots: String?, _ scratch: ScratchDirectory) throws
         -> String?
     {
-        func curl(_ words: [String]) throws -> String {
+        func runCurl(_ words: [String]) throws -> String {
             let options: [String] = [
                 "--disable", "--silent", "--show-error", "--max-time", "30", "--proto", "=https",
             ]
@@ -59,21 +59,22 @@ struct ACMEAccount {
             }
             return String(decoding: run.output, as: UTF8.self)
         }
-        let places: JSON = JSON(parsing: Array(try curl(["--url", directory]).utf8)) ?? .null
+        let places: JSON = JSON(parsing: Array(try runCurl(["--url", directory]).utf8)) ?? .null
         guard let address = places["newAccount"].text, let nonces = places["newNonce"].text else {
             return "\(directory) is not an ACME directory"
         }
         let payload = JSON.object([
-            "termsOfServiceAgreed": .bool(true), "contact": .texts(["mailto:\(email)"]),
+            "termsOfServiceAgreed": .bool(true), "contact": .stringList(["mailto:\(email)"]),
         ])
         var answer: JSON = .null
         // Retry with a new nonce, because an authority may reject any nonce.
         for _ in 0..<5 {
-            let nonce: String = try curl([
+            let nonce: String = try runCurl([
                 "--head", "--output", "/dev/null", "--write-out", "%header{replay-nonce}", "--url", nonces,
             ])
             let head = JSON.object([
-                "alg": .text("ES256"), "jwk": try publicKey(), "nonce": .text(nonce), "url": .text(address),
+                "alg": .text("ES256"), "jwk": try publicKeyJWK(), "nonce": .text(nonce),
+                "url": .text(address),
             ])
             let body: String = try scratch.write(
                 try signedJWS(head, payload, scratch).description, to: "request")
@@ -81,7 +82,7 @@ struct ACMEAccount {
             answer =
                 JSON(
                     parsing: Array(
-                        try curl(["--header", type, "--data-binary", "@" + body, "--url", address]).utf8))
+                        try runCurl(["--header", type, "--data-binary", "@" + body, "--url", address]).utf8))
                 ?? .null
             if answer["type"].text != "urn:ietf:params:acme:error:badNonce" { break }
         }
@@ -95,7 +96,7 @@ struct ACMEAccount {
             "dgst", "-sha256", "-hex", "-sign", try scratch.write(key, to: "signing-key"),
             try scratch.write(parts.joined(separator: "."), to: "signed"),
         ]
-        let hex = String(try SiteTool.openSSL(words).split(whereSeparator: \.isWhitespace).last ?? "")
+        let hex = String(try SiteTool.runOpenSSL(words).split(whereSeparator: \.isWhitespace).last ?? "")
         // Convert the DER signature to the JWS format, which concatenates its two integers as 32 bytes each.
         let numbers = X509Summary.derElements(ArraySlice([UInt8](hex: hex) ?? [])).flatMap {
             X509Summary.derElements($0.content)

@@ -42,24 +42,24 @@ package struct CertificateOrder {
         return String(CBOR.texts(texts).shortHash, radix: 16)
     }
 
-    func failure(in store: SiteStore) -> SiteRecord? {
-        store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settingsHash ? $0 : nil }
+    func lastFailure(in store: SiteRecordStore) -> SiteCredentialRecord? {
+        store.lastOrderAttempt(for: name).flatMap { $0.failures > 0 && $0.source == settingsHash ? $0 : nil }
     }
 
     /// Returns whether the name has no certificate from its configured authority, the certificate is due for renewal, or a user
     /// has forced a renewal.
-    func isNeeded(in store: SiteStore, at now: Int) -> Bool {
+    func needsCertificate(in store: SiteRecordStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
         // Ignore a creation time in the future. A host whose clock was months ahead may have recorded a time near or after the
         // certificate's expiry, which would delay the renewal.
-        var dated: SiteRecord = held
+        var dated: SiteCredentialRecord = held
         if held.time > now { dated.time = held.begin }
-        return now >= dated.renewsAt || store.attempt(for: name)?.isForced == true
+        return now >= dated.renewsAt || store.lastOrderAttempt(for: name)?.isForced == true
     }
 
-    func isDue(in store: SiteStore, at now: Int) -> Bool {
-        guard isNeeded(in: store, at: now) else { return false }
-        guard let failure = failure(in: store) else { return true }
+    func isAttemptDue(in store: SiteRecordStore, at now: Int) -> Bool {
+        guard needsCertificate(in: store, at: now) else { return false }
+        guard let failure = lastFailure(in: store) else { return true }
         var pause: Int = CertificateOrder.pauses[min(failure.failures, CertificateOrder.pauses.count) - 1]
         // Shorten the delay so that a short-lived certificate gets several renewal attempts before it expires.
         if let held = store[.certificate, name], held.end > now {
@@ -70,7 +70,7 @@ package struct CertificateOrder {
     }
 
     /// Parses the "retry after" time in the authority's error message, as seconds since 1970, capped at a week from `now`.
-    static func retryTime(in said: String, at now: Int) -> Int? {
+    static func parseRetryAfter(in said: String, at now: Int) -> Int? {
         let text: String = said.lowercased()
         guard let mark = text.firstRange(of: "retry after ") else { return nil }
         let time: Substring = text[mark.upperBound...].prefix(19)
@@ -80,18 +80,23 @@ package struct CertificateOrder {
     }
 
     /// Orders the certificate and adds it to `store`. If the order fails, stores the failure instead.
-    func obtainAndStore(_ store: SiteStore) throws {
-        do { try store.add([try obtain(account: store[.account]?.key ?? "", store.paths)]) } catch {
-            var attempt = SiteRecord(.attempt, name)
+    func obtainAndStore(_ store: SiteRecordStore) throws {
+        do {
+            try store.addLocalRecords([
+                try obtainCertificate(account: store[.account]?.key ?? "", store.paths)
+            ])
+        } catch {
+            var attempt = SiteCredentialRecord(.attempt, name)
             (attempt.what, attempt.fix) = (CommandError(error).what, CommandError(error).fix)
-            (attempt.source, attempt.failures) = (settingsHash, (failure(in: store)?.failures ?? 0) + 1)
-            attempt.end = CertificateOrder.retryTime(in: attempt.what, at: WallTime.currentSeconds()) ?? 0
-            attempt.isForced = store.attempt(for: name)?.isForced == true
-            try store.add([attempt])
+            (attempt.source, attempt.failures) = (settingsHash, (lastFailure(in: store)?.failures ?? 0) + 1)
+            attempt.end =
+                CertificateOrder.parseRetryAfter(in: attempt.what, at: WallTime.currentSeconds()) ?? 0
+            attempt.isForced = store.lastOrderAttempt(for: name)?.isForced == true
+            try store.addLocalRecords([attempt])
         }
     }
 
-    private func obtain(account: String, _ paths: MeshPaths) throws -> SiteRecord {
+    private func obtainCertificate(account: String, _ paths: MeshPaths) throws -> SiteCredentialRecord {
         guard let lego = SiteTool.lego.path else { throw SiteTool.lego.notInstalledError }
         let scratch = try ScratchDirectory(paths)
         // lego requires an email address, so default to `hostmaster`, which RFC 2142 defines for every domain.
@@ -106,7 +111,7 @@ package struct CertificateOrder {
         if isFifth {
             if let said = try ACMEAccount(key: account).register(email, at: directory, roots: roots, scratch)
             {
-                throw failure(said)
+                throw translateACMEError(said)
             }
             let facts = JSON.object([
                 "id": .text(email), "email": .text(email), "keyType": .text("EC256"),
@@ -136,14 +141,14 @@ package struct CertificateOrder {
             [lego] + (isFifth ? ["run"] + words : words + ["run"]),
             hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         guard run.hasSucceeded else {
-            throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
+            throw translateACMEError(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }
-        var record = SiteRecord(.certificate, name)
+        var record = SiteCredentialRecord(.certificate, name)
         let files = FileBytes.entryNames(inDirectory: scratch.path + "/certificates")
         let stem = "certificates/" + (files.first { $0.hasSuffix(".key") }?.dropLast(4) ?? "")
         (record.certificate, record.key) = (try scratch.read(stem + ".crt"), try scratch.read(stem + ".key"))
         record.source = directory
-        try record.readValidity()
+        try record.setValidityFromCertificate()
         return record
     }
 
@@ -154,7 +159,7 @@ package struct CertificateOrder {
     }
 
     /// Converts an error message into an error with a fix, according to its ACME problem type (RFC 8555, 6.7).
-    func failure(_ said: String) -> CommandError {
+    func translateACMEError(_ said: String) -> CommandError {
         var line = String(said.split(separator: "\n").last ?? "lego exited without a message")
         // Drop the line's timestamp.
         line = String(line.drop { $0.isNumber || "/: ".contains($0) })

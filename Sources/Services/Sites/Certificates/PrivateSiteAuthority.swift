@@ -18,16 +18,17 @@ package enum PrivateSiteAuthority {
     /// Creates a root certificate. Of two roots in the same generation, the older wins, because clients may already trust it.
     ///
     /// - Parameter former: the root that the new root replaces.
-    package static func makeRoot(replacing former: SiteRecord? = nil, _ paths: MeshPaths) throws -> SiteRecord
+    package static func makeRoot(replacing former: SiteCredentialRecord? = nil, _ paths: MeshPaths) throws
+        -> SiteCredentialRecord
     {
         let scratch = try ScratchDirectory(paths)
-        var record = SiteRecord(.authority)
+        var record = SiteCredentialRecord(.authority)
         let age =
             1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
             - .random(in: 1..<1_000)
         record.rank = (former.map { $0.rank >> generationShift + 1 } ?? 0) << generationShift + age
-        record.key = try SiteTool.newKey()
-        record.certificate = try SiteTool.openSSL(
+        record.key = try SiteTool.generateP256Key()
+        record.certificate = try SiteTool.runOpenSSL(
             request + [
                 "-key", try scratch.write(record.key, to: "key"), "-days", "7300",
                 "-subj", "/O=mesh/CN=mesh sites \(String(record.rank, radix: 16))",
@@ -35,28 +36,30 @@ package enum PrivateSiteAuthority {
                 "keyUsage=critical,keyCertSign",
                 "-addext", "subjectKeyIdentifier=hash",
             ])
-        try record.readValidity()
+        try record.setValidityFromCertificate()
         return record
     }
 
     /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal or their names change.
-    static func certificates(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
-        -> [SiteRecord]
+    static func cachedOrNewCertificates(
+        for names: [String], by root: SiteCredentialRecord, _ paths: MeshPaths
+    ) throws
+        -> [SiteCredentialRecord]
     {
         let directory = paths.sitesDirectory + "/own"
         try PrivateDirectory.make(directory, in: paths)
-        var (found, files) = ([SiteRecord](), Set<String>())
+        var (found, files) = ([SiteCredentialRecord](), Set<String>())
         for start in stride(from: 0, to: names.count, by: namesMaximum) {
             let part = Array(names[start...].prefix(namesMaximum))
             let file = SHA256.hash(Array("\(root.rank) \(part)".utf8)).prefix(12).hex
             files.insert(file)
             let kept = (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20)))
-                .flatMap { SiteRecord($0) }
+                .flatMap { SiteCredentialRecord($0) }
             if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallTime.currentSeconds()) {
                 found.append(kept)
                 continue
             }
-            found.append(try certificate(for: part, by: root, paths))
+            found.append(try issueCertificate(for: part, by: root, paths))
             try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].cbor.encoded())
         }
         for file in FileBytes.entryNames(inDirectory: directory) where !files.contains(file) {
@@ -65,13 +68,15 @@ package enum PrivateSiteAuthority {
         return found
     }
 
-    private static func certificate(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
-        -> SiteRecord
+    private static func issueCertificate(
+        for names: [String], by root: SiteCredentialRecord, _ paths: MeshPaths
+    ) throws
+        -> SiteCredentialRecord
     {
         let scratch = try ScratchDirectory(paths)
-        var record = SiteRecord(.certificate)
-        record.key = try SiteTool.newKey()
-        record.certificate = try SiteTool.openSSL(
+        var record = SiteCredentialRecord(.certificate)
+        record.key = try SiteTool.generateP256Key()
+        record.certificate = try SiteTool.runOpenSSL(
             request + [
                 "-key", try scratch.write(record.key, to: "key"), "-days", "90", "-subj", "/O=mesh",
                 "-CA", try scratch.write(root.certificate, to: "root"), "-CAkey",
@@ -80,13 +85,13 @@ package enum PrivateSiteAuthority {
                 "-addext", "extendedKeyUsage=serverAuth", "-addext", "keyUsage=critical,digitalSignature",
                 "-addext", "authorityKeyIdentifier=keyid",
             ])
-        try record.readValidity()
+        try record.setValidityFromCertificate()
         return record
     }
 }
 
-extension SiteRecord {
-    mutating func readValidity() throws {
+extension SiteCredentialRecord {
+    mutating func setValidityFromCertificate() throws {
         guard let facts = X509Summary(pem: certificate), facts.begin < facts.end else {
             throw CommandError("cannot read the new certificate", fix: "try again")
         }

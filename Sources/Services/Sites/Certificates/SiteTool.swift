@@ -22,7 +22,7 @@ package enum SiteTool: String {
 
     /// Runs openssl with the given arguments, and returns its standard output.
     @discardableResult
-    package static func openSSL(_ words: [String]) throws -> String {
+    package static func runOpenSSL(_ words: [String]) throws -> String {
         guard let path = openssl.path else { throw openssl.notInstalledError }
         let run = try ExternalToolRun.run([path] + words)
         guard run.hasSucceeded else {
@@ -33,8 +33,8 @@ package enum SiteTool: String {
         return String(decoding: run.output, as: UTF8.self)
     }
 
-    static func newKey() throws -> String {
-        try openSSL(["ecparam", "-name", "prime256v1", "-genkey", "-noout"])
+    static func generateP256Key() throws -> String {
+        try runOpenSSL(["ecparam", "-name", "prime256v1", "-genkey", "-noout"])
     }
 }
 
@@ -44,17 +44,17 @@ package final class ScratchDirectory {
     private let paths: MeshPaths
 
     package init(_ paths: MeshPaths) throws {
-        path = "\(ScratchDirectory.parent(paths))/\(try KeyFiles.randomSerial())"
+        path = "\(ScratchDirectory.parentDirectory(paths))/\(try KeyFiles.randomSerial())"
         self.paths = paths
         try PrivateDirectory.make(path, in: paths)
     }
 
-    private static func parent(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
+    private static func parentDirectory(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
 
     /// Removes the scratch directories that haven't changed for an hour, which killed processes have left behind.
     static func removeAbandoned(_ paths: MeshPaths) {
-        for name in FileBytes.entryNames(inDirectory: parent(paths)) {
-            let path = "\(parent(paths))/\(name)"
+        for name in FileBytes.entryNames(inDirectory: parentDirectory(paths)) {
+            let path = "\(parentDirectory(paths))/\(name)"
             if FileStatus(path)?.modified ?? 0 < WallTime.currentSeconds() - 3_600 {
                 _ = try? removeTree(path)
             }

@@ -20,7 +20,9 @@ struct CaddyConfiguration {
     /// - Parameters:
     ///   - certificates: the certificates to load, in addition to those that the sites supply in their own files.
     ///   - thumbprint: the thumbprint of the domain's ACME account key.
-    init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?, keepsStreams: Bool = false) {
+    init(
+        plan: SitePlan, certificates: [SiteCredentialRecord], thumbprint: String?, keepsStreams: Bool = false
+    ) {
         self.keepsStreams = keepsStreams
         self.plan = plan
         self.thumbprint = thumbprint
@@ -41,25 +43,28 @@ struct CaddyConfiguration {
     /// that an HTTP/3 listener started with, and a listener reopened on the same port sometimes receives nothing. HTTP/3 also
     /// uses separate servers, because Caddy 2.6 replies to a datagram from the right address only if it listens on that address
     /// alone.
-    func datagramPort(for port: UInt16) -> UInt16 {
+    func internalUDPPort(for port: UInt16) -> UInt16 {
         61_000 + UInt16((digest &+ UInt64(plan.securePorts.firstIndex(of: port) ?? 0)) % 4_500)
     }
 
     /// - Parameter datagrams: the addresses at which HTTP/3 is served, for each port of the host.
-    func json(datagrams: [UInt16: [String]] = [:]) -> JSON {
+    func json(http3Addresses datagrams: [UInt16: [String]] = [:]) -> JSON {
         var servers = Set(plan.routes.map(\.site.httpPort)).sorted().map {
-            ("http-\($0)", plainServer(at: $0))
+            ("http-\($0)", httpServer(at: $0))
         }
-        for port in plan.securePorts { servers += secureServers(at: port, datagrams: datagrams[port] ?? []) }
+        for port in plan.securePorts {
+            servers += httpsServers(at: port, http3Addresses: datagrams[port] ?? [])
+        }
         return .object([
             "admin": .object([
-                "listen": .text("unix/" + CaddyConfiguration.socket), "origins": .texts(["mesh"]),
+                "listen": .text("unix/" + CaddyConfiguration.socket), "origins": .stringList(["mesh"]),
                 "config": .object(["persist": .bool(false)]),
             ]),
             "logging": .object([
                 "logs": .object([
-                    "default": .object(["level": .text("ERROR"), "exclude": .texts(["http.log.access"])]),
-                    "access": .object(["include": .texts(["http.log.access"])]),
+                    "default": .object(["level": .text("ERROR"), "exclude": .stringList(["http.log.access"])]
+                    ),
+                    "access": .object(["include": .stringList(["http.log.access"])]),
                 ])
             ]),
             "apps": .object([
@@ -79,12 +84,12 @@ struct CaddyConfiguration {
     // MARK: Servers
 
     private static var connectionCloseRoute: JSON {
-        let file = JSON.object(["root": .text("."), "try_files": .texts(["/" + closingFile])])
-        let header = JSON.object(["set": .object(["Connection": .texts(["close"])])])
-        return .route(.object(["file": file]), [.handler("headers", ["response": header])])
+        let file = JSON.object(["root": .text("."), "try_files": .stringList(["/" + closingFile])])
+        let header = JSON.object(["set": .object(["Connection": .stringList(["close"])])])
+        return .caddyRoute(.object(["file": file]), [.caddyHandler("headers", ["response": header])])
     }
 
-    private func plainServer(at port: UInt16) -> JSON {
+    private func httpServer(at port: UInt16) -> JSON {
         let own = plan.routes.filter { $0.site.httpPort == port }
         var routes = [CaddyConfiguration.connectionCloseRoute]
         if let thumbprint {
@@ -92,9 +97,9 @@ struct CaddyConfiguration {
                 "name": .text("acme"), "pattern": .text("^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$"),
             ])
             routes.append(
-                .route(
-                    .object(["host": .texts(plan.acmeNames), "path_regexp": pattern]),
-                    [.response(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
+                .caddyRoute(
+                    .object(["host": .stringList(plan.acmeNames), "path_regexp": pattern]),
+                    [.caddyStaticResponse(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
         }
         routes += CaddyConfiguration.sortedByPrecedence(plan.closures + own).map { route, names in
             guard !route.isPlainHTTP else {
@@ -102,50 +107,57 @@ struct CaddyConfiguration {
             }
             let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
             let location = JSON.object([
-                "Location": .texts(["https://{http.request.host}\(port){http.request.uri}"])
+                "Location": .stringList(["https://{http.request.host}\(port){http.request.uri}"])
             ])
-            return .route(
-                .object(["host": .texts(names)]), [JSON.response(308).addingMembers(["headers": location])])
+            return .caddyRoute(
+                .object(["host": .stringList(names)]),
+                [JSON.caddyStaticResponse(308).addingMembers(["headers": location])])
         }
-        return server(at: port, routes, own.filter(\.isPlainHTTP)).addingMembers(["protocols": .texts(["h1"])]
+        return serverJSON(at: port, routes, own.filter(\.isPlainHTTP)).addingMembers([
+            "protocols": .stringList(["h1"])
+        ]
         )
     }
 
-    private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
+    private func httpsServers(at port: UInt16, http3Addresses datagrams: [String]) -> [(String, JSON)] {
         let own = plan.routes.filter { !$0.isPlainHTTP && $0.site.httpsPort == port }
         let routes = CaddyConfiguration.sortedByPrecedence(plan.closures + own).map {
             CaddyRoute($0, keepsStreams: keepsStreams).json(for: $1)
         }
-        func secure(first: [JSON], _ protocols: [String]) -> JSON {
-            server(at: port, first + routes, own).addingMembers([
-                "tls_connection_policies": .list([.object([:])]), "protocols": .texts(protocols),
+        func httpsServer(first: [JSON], _ protocols: [String]) -> JSON {
+            serverJSON(at: port, first + routes, own).addingMembers([
+                "tls_connection_policies": .list([.object([:])]), "protocols": .stringList(protocols),
             ])
         }
-        guard !datagrams.isEmpty else { return [("https-\(port)", secure(first: [], ["h1", "h2"]))] }
+        guard !datagrams.isEmpty else { return [("https-\(port)", httpsServer(first: [], ["h1", "h2"]))] }
         // Don't serve address-restricted sites over HTTP/3, because QUIC's first flight can carry a request from a forged address.
         let limited = JSON.object([
-            "host": .texts(Set(own.filter { !$0.site.from.isEmpty }.flatMap(\.site.names)).sorted())
+            "host": .stringList(Set(own.filter { !$0.site.from.isEmpty }.flatMap(\.site.names)).sorted())
         ])
-        let header = JSON.object(["set": .object(["Alt-Svc": .texts(["h3=\":\(port)\"; ma=86400"])])])
-        let offer = JSON.route(
-            .object(["not": .list([limited])]), [.handler("headers", ["response": header])])
-        let inner = datagramPort(for: port)
-        let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
+        let header = JSON.object(["set": .object(["Alt-Svc": .stringList(["h3=\":\(port)\"; ma=86400"])])])
+        let offer = JSON.caddyRoute(
+            .object(["not": .list([limited])]), [.caddyHandler("headers", ["response": header])])
+        let inner = internalUDPPort(for: port)
+        let quic = httpsServer(first: [.caddyRoute(limited, [.caddyStaticResponse(421)])], ["h1", "h3"])
         // Create one server per address, because on reload Caddy 2.6 closes only the last of a server's addresses.
         return [
-            ("https-\(port)", secure(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"]))
+            (
+                "https-\(port)",
+                httpsServer(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"])
+            )
         ]
             + datagrams.map {
-                ("quic-\(port)-\($0)", quic.addingMembers(["listen": .texts(["\($0):\(inner)"])]))
+                ("quic-\(port)-\($0)", quic.addingMembers(["listen": .stringList(["\($0):\(inner)"])]))
             }
     }
 
     /// - Parameter served: the routes that the server serves. Requests for sites that require a password or a login are logged.
-    private func server(at port: UInt16, _ routes: [JSON], _ served: [SitePlan.Route]) -> JSON {
+    private func serverJSON(at port: UInt16, _ routes: [JSON], _ served: [SitePlan.Route]) -> JSON {
         let server = JSON.object([
-            "listen": .texts([":\(port)"]), "automatic_https": .object(["disable": .bool(true)]),
+            "listen": .stringList([":\(port)"]), "automatic_https": .object(["disable": .bool(true)]),
             "read_header_timeout": .text("60s"),
-            "routes": .list(routes + [.route(nil, [.response(404, body: "No site has this address.\n")])]),
+            "routes": .list(
+                routes + [.caddyRoute(nil, [.caddyStaticResponse(404, body: "No site has this address.\n")])]),
         ])
         let guarded = Set(
             served.filter { !$0.site.passwords.isEmpty || !$0.site.login.isEmpty }.flatMap(\.site.names))
@@ -154,7 +166,7 @@ struct CaddyConfiguration {
         let open =
             guarded.contains { $0.hasPrefix("*") }
             ? [] : Set(served.flatMap(\.site.names)).subtracting(guarded)
-        return server.addingMembers(["logs": .object(["skip_hosts": .texts(open.sorted())])])
+        return server.addingMembers(["logs": .object(["skip_hosts": .stringList(open.sorted())])])
     }
 
     /// Sorts routes for first-match routing: exact names before wildcards, and longer paths before shorter ones. The sort is stable.
@@ -171,19 +183,19 @@ struct CaddyConfiguration {
 }
 
 extension JSON {
-    static func texts(_ texts: [String]) -> JSON { .list(texts.map { .text($0) }) }
+    static func stringList(_ texts: [String]) -> JSON { .list(texts.map { .text($0) }) }
 
     /// Builds a Caddy route.
-    static func route(_ match: JSON?, _ handlers: [JSON]) -> JSON {
+    static func caddyRoute(_ match: JSON?, _ handlers: [JSON]) -> JSON {
         let route = JSON.object(["handle": .list(handlers)])
         return match.map { route.addingMembers(["match": .list([$0])]) } ?? route
     }
 
-    static func handler(_ name: String, _ members: KeyValuePairs<String, JSON>) -> JSON {
+    static func caddyHandler(_ name: String, _ members: KeyValuePairs<String, JSON>) -> JSON {
         JSON.object(members).addingMembers(["handler": .text(name)])
     }
 
-    static func response(_ status: Int, body: String = "") -> JSON {
-        .handler("static_response", ["status_code": .number(status), "body": .text(body)])
+    static func caddyStaticResponse(_ status: Int, body: String = "") -> JSON {
+        .caddyHandler("static_response", ["status_code": .number(status), "body": .text(body)])
     }
 }

@@ -21,24 +21,26 @@ struct CaddyRoute {
     }
 
     func json(for names: [String]) -> JSON {
-        let host = JSON.object(names == ["*"] ? [:] : ["host": .texts(names)])
+        let host = JSON.object(names == ["*"] ? [:] : ["host": .stringList(names)])
         var matches: [JSON] = [host]
         if !site.path.isEmpty || site.isExact {
             let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
-            matches = [host.addingMembers(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])]
+            matches = [
+                host.addingMembers(["path": .stringList(own + (route.login == nil ? [] : ["/oauth2/*"]))])
+            ]
             if site.hasAccessControl {
                 matches.append(
                     host.addingMembers(["path_regexp": .object(["pattern": .text(servletPattern)])]))
             }
         }
         let steps: [JSON] =
-            [.route(nil, [CaddyRoute.identityHeaderRemoval])] + addressFilterRoutes + basicAuthRoutes
+            [.caddyRoute(nil, [CaddyRoute.identityHeaderRemoval])] + addressFilterRoutes + basicAuthRoutes
             + loginRoutes + prefixStrippingRoutes + proxyRoutes
         let handler: JSON =
             site.deniesAllClients
-            ? .response(403, body: "This address is closed, since its guard can't be followed.\n")
-            : .handler("subroute", ["routes": .list(steps)])
-        return JSON.route(nil, [handler]).addingMembers(["match": .list(matches)])
+            ? .caddyStaticResponse(403, body: "This address is closed, since its guard can't be followed.\n")
+            : .caddyHandler("subroute", ["routes": .list(steps)])
+        return JSON.caddyRoute(nil, [handler]).addingMembers(["match": .list(matches)])
     }
 
     /// A regular expression for the paths that a servlet container would treat as this site's. Such a container drops `;a=b` from
@@ -55,18 +57,19 @@ struct CaddyRoute {
     /// The routes that proxy to the program. gRPC uses HTTP/2 end to end, whereas gRPC-Web has another content type and uses HTTP/1.1.
     private var proxyRoutes: [JSON] {
         let types = JSON.object([
-            "Content-Type": .texts(["application/grpc", "application/grpc+*", "application/grpc;*"])
+            "Content-Type": .stringList(["application/grpc", "application/grpc+*", "application/grpc;*"])
         ])
         return [
-            .route(
-                .object(["header": types]), [proxy(to: route.call, keepsAlive: true, versions: ["h2c", "2"])]),
-            .route(nil, [proxy(to: route.call)]),
+            .caddyRoute(
+                .object(["header": types]),
+                [reverseProxyHandler(to: route.call, keepsAlive: true, versions: ["h2c", "2"])]),
+            .caddyRoute(nil, [reverseProxyHandler(to: route.call)]),
         ]
     }
 
     /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. A version rollout then loses no
     /// requests, because rollouts never drop new connections.
-    private func proxy(
+    private func reverseProxyHandler(
         to call: WorkloadConfiguration.CallRule, keepsAlive: Bool? = nil, versions: [String] = []
     )
         -> JSON
@@ -77,7 +80,7 @@ struct CaddyRoute {
         let transport = JSON.object([
             "protocol": .text("http"), "compression": .bool(false), "keep_alive": keepAlive,
         ])
-        let proxy = JSON.handler(
+        let proxy = JSON.caddyHandler(
             "reverse_proxy",
             [
                 "upstreams": .list([
@@ -86,7 +89,7 @@ struct CaddyRoute {
                     ])
                 ]),
                 "transport": versions.isEmpty
-                    ? transport : transport.addingMembers(["versions": .texts(versions)]),
+                    ? transport : transport.addingMembers(["versions": .stringList(versions)]),
                 // Caddy retries a request that has already reached the program only if it is a GET.
                 "load_balancing": .object([
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
@@ -98,18 +101,19 @@ struct CaddyRoute {
 
     private var prefixStrippingRoutes: [JSON] {
         site.strips && !site.path.isEmpty
-            ? [.route(nil, [.handler("rewrite", ["strip_path_prefix": .text(site.path)])])] : []
+            ? [.caddyRoute(nil, [.caddyHandler("rewrite", ["strip_path_prefix": .text(site.path)])])] : []
     }
 
     // MARK: Access
 
     private var addressFilterRoutes: [JSON] {
         guard !site.from.isEmpty else { return [] }
-        let inside = JSON.object(["remote_ip": .object(["ranges": .texts(site.from.map(\.description))])])
+        let inside = JSON.object(["remote_ip": .object(["ranges": .stringList(site.from.map(\.description))])]
+        )
         return [
-            .route(
+            .caddyRoute(
                 .object(["not": .list([inside])]),
-                [.response(403, body: "This site isn't open to your address.\n")])
+                [.caddyStaticResponse(403, body: "This site isn't open to your address.\n")])
         ]
     }
 
@@ -121,12 +125,12 @@ struct CaddyRoute {
                 Set([claim, claim.replacing("-", with: "_")]).sorted().map { prefix + $0 }
             }
         }
-        return .handler("headers", ["request": .object(["delete": .texts(claims)])])
+        return .caddyHandler("headers", ["request": .object(["delete": .stringList(claims)])])
     }
 
     private static func userHeaderHandler(_ user: String) -> JSON {
-        let header = JSON.object([JSON.Member(key: userHeader, value: .texts([user]))])
-        return .handler("headers", ["request": .object(["set": header])])
+        let header = JSON.object([JSON.Member(key: userHeader, value: .stringList([user]))])
+        return .caddyHandler("headers", ["request": .object(["set": header])])
     }
 
     private var basicAuthRoutes: [JSON] {
@@ -142,9 +146,10 @@ struct CaddyRoute {
             "accounts": .list(accounts), "hash": .object(["algorithm": .text("bcrypt")]),
             "hash_cache": .object([:]),
         ])
-        let check = JSON.handler("authentication", ["providers": .object(["http_basic": basic])])
-        let removal = JSON.handler("headers", ["request": .object(["delete": .texts(["Authorization"])])])
-        return [.route(nil, [check, removal, CaddyRoute.userHeaderHandler("{http.auth.user.id}")])]
+        let check = JSON.caddyHandler("authentication", ["providers": .object(["http_basic": basic])])
+        let removal = JSON.caddyHandler(
+            "headers", ["request": .object(["delete": .stringList(["Authorization"])])])
+        return [.caddyRoute(nil, [check, removal, CaddyRoute.userHeaderHandler("{http.auth.user.id}")])]
     }
 
     /// The login routes: oauth2-proxy authorizes each request, and serves the paths below `/oauth2/` itself.
@@ -153,40 +158,45 @@ struct CaddyRoute {
         let addresses = site.allowed.joined(separator: ",").replacing("+", with: "%2B")
         let person = "{http.reverse_proxy.header.X-Auth-Request-Email}"
         // Copy the user to the placeholder from which Caddy's access log reads it.
-        let record = JSON.handler(
+        let record = JSON.caddyHandler(
             "map",
             [
                 "source": .text("{http.request.header.\(CaddyRoute.userHeader)}"),
-                "destinations": .texts(["{http.auth.user.id}"]),
-                "mappings": .list([.object(["input_regexp": .text("^(.*)$"), "outputs": .texts(["${1}"])])]),
+                "destinations": .stringList(["{http.auth.user.id}"]),
+                "mappings": .list([
+                    .object(["input_regexp": .text("^(.*)$"), "outputs": .stringList(["${1}"])])
+                ]),
             ])
         let back = JSON.object([
-            "X-Auth-Request-Redirect": .texts([
+            "X-Auth-Request-Redirect": .stringList([
                 "{http.request.scheme}://{http.request.hostport}{http.request.orig_uri}"
             ])
         ])
-        let start = proxy(to: call, keepsAlive: false).addingMembers([
+        let start = reverseProxyHandler(to: call, keepsAlive: false).addingMembers([
             "rewrite": .object(["method": .text("GET"), "uri": .text("/oauth2/start?")]),
             "headers": .object(["request": .object(["set": back])]),
         ])
-        func outcome(_ status: Int, _ handlers: [JSON]) -> JSON {
+        func responseHandler(_ status: Int, _ handlers: [JSON]) -> JSON {
             .object([
                 "match": .object(["status_code": .list([.number(status)])]),
-                "routes": .list([.route(nil, handlers)]),
+                "routes": .list([.caddyRoute(nil, handlers)]),
             ])
         }
-        let question = proxy(to: call, keepsAlive: true).addingMembers([
+        let question = reverseProxyHandler(to: call, keepsAlive: true).addingMembers([
             "rewrite": .object([
                 "method": .text("GET"),
                 "uri": .text("/oauth2/auth?" + (addresses.isEmpty ? "" : "allowed_emails=\(addresses)")),
             ]),
             "handle_response": .list([
-                outcome(2, [CaddyRoute.userHeaderHandler(person), record]), outcome(401, [start]),
+                responseHandler(2, [CaddyRoute.userHeaderHandler(person), record]),
+                responseHandler(401, [start]),
             ]),
         ])
         return [
-            .route(.object(["path": .texts(["/oauth2/*"])]), [proxy(to: call, keepsAlive: false)]),
-            .route(nil, [question]),
+            .caddyRoute(
+                .object(["path": .stringList(["/oauth2/*"])]),
+                [reverseProxyHandler(to: call, keepsAlive: false)]),
+            .caddyRoute(nil, [question]),
         ]
     }
 }

@@ -36,15 +36,16 @@ package struct ContainerLayerData: Equatable {
 
     /// Returns the data that this host's managed workloads store outside volumes.
     package static func onThisHost(_ paths: MeshPaths) -> [ContainerLayerData] {
-        StoredOrders.specs(in: paths).keys.sorted().flatMap { all(of: $0, paths) }
+        StoredOrders.specs(in: paths).keys.sorted().flatMap { dataOutsideVolumes(of: $0, paths) }
     }
 
-    private static func all(of name: WorkloadName, _ paths: MeshPaths) -> [ContainerLayerData] {
+    private static func dataOutsideVolumes(of name: WorkloadName, _ paths: MeshPaths) -> [ContainerLayerData]
+    {
         let changes: String = paths.managedImageChangesDirectory(name)
         let found: [(directory: String, bytes: Int)] = FileBytes.entryNames(inDirectory: changes).sorted()
             .flatMap {
                 number in
-                layers(in: "\(changes)/\(number)").flatMap { dataDirectories(in: $0.directory) }
+                writableLayers(in: "\(changes)/\(number)").flatMap { dataDirectories(in: $0.directory) }
             }
         return Dictionary(found, uniquingKeysWith: +).sorted { $0.key < $1.key }.map {
             ContainerLayerData(workload: name.description, directory: $0.key, bytes: $0.value)
@@ -55,7 +56,7 @@ package struct ContainerLayerData: Equatable {
     ///
     /// - Parameter chosen: the host to query, or nil for all hosts.
     /// - Returns: the files, and the queried hosts that didn't respond.
-    package static func all(on chosen: String? = nil, _ paths: MeshPaths) -> (
+    package static func queryHosts(only chosen: String? = nil, _ paths: MeshPaths) -> (
         found: [(host: String, files: ContainerLayerData)], unchecked: [String]
     ) {
         let own: String = ImageServerWorkload.localHostName(paths) ?? ""
@@ -101,10 +102,10 @@ package struct ContainerLayerData: Equatable {
     /// workloads, and exits. Implements `MeshPaths.ownFilesSubcommand`.
     ///
     /// - Parameter movable: the workloads that could be handed over to another host.
-    package static func markForReboot(_ movable: Set<String>) -> Never {
+    package static func updateLocalDataMarkers(_ movable: Set<String>) -> Never {
         let paths: MeshPaths = .current()
         for name in StoredOrders.specs(in: paths).keys {
-            if movable.contains(name.description), !all(of: name, paths).isEmpty {
+            if movable.contains(name.description), !dataOutsideVolumes(of: name, paths).isEmpty {
                 try? FileBytes.replace(paths.localDataMarkerFile(of: name), with: [])
             } else {
                 unlink(paths.localDataMarkerFile(of: name))
@@ -114,7 +115,7 @@ package struct ContainerLayerData: Equatable {
     }
 
     /// Returns the writable layer directory of each of an instance's programs. The first entry has an empty program name.
-    static func layers(in changes: String) -> [(program: String, directory: String)] {
+    static func writableLayers(in changes: String) -> [(program: String, directory: String)] {
         [("", changes)]
             + FileBytes.entryNames(inDirectory: changes + "/programs").map {
                 ($0, "\(changes)/programs/\($0)")
@@ -135,6 +136,6 @@ package struct ContainerLayerData: Equatable {
             let words: [Substring] = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 1)
             return words.count == 2 ? Int(words[0]).map { (String(words[1]), $0) } : nil
         }
-        return DataDirectoryHeuristic.directories(of: files)
+        return DataDirectoryHeuristic.likelyDataDirectories(in: files)
     }
 }

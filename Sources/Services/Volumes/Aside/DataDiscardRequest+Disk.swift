@@ -13,25 +13,26 @@ import Workloads
 
 extension DataDiscardRequest {
     package var query: HostQuery {
-        func texts(_ values: [some CustomStringConvertible]) -> JSON {
+        func jsonStringList(_ values: [some CustomStringConvertible]) -> JSON {
             .list(values.map { .text($0.description) })
         }
         return HostQuery(
             kind: .discard,
             details: .object([
-                "owners": texts(owners), "removed": texts(removedVolumes), "retired": texts(retiredVolumes),
-                "image_volumes": .bool(removesImageVolumes), "states": texts(removedStates),
+                "owners": jsonStringList(owners), "removed": jsonStringList(removedVolumes),
+                "retired": jsonStringList(retiredVolumes),
+                "image_volumes": .bool(removesImageVolumes), "states": jsonStringList(removedStates),
             ]))
     }
 
     /// Decodes a remote request. Rejects data outside the owners' namespaces, because only the owners are checked against the
     /// requesting host's operator key.
     package init(_ query: HostQuery) throws {
-        func texts(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
-        self.init(owners: try texts("owners").map { try WorkloadName(argument: $0) })
-        (removedVolumes, retiredVolumes) = (texts("removed"), texts("retired"))
+        func stringList(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
+        self.init(owners: try stringList("owners").map { try WorkloadName(argument: $0) })
+        (removedVolumes, retiredVolumes) = (stringList("removed"), stringList("retired"))
         removesImageVolumes = query.details["image_volumes"].bool == true
-        removedStates = try texts("states").map { try WorkloadName(argument: $0) }
+        removedStates = try stringList("states").map { try WorkloadName(argument: $0) }
         let namespaces = Set(owners.map(\.namespace))
         let areOwn: Bool = volumes.allSatisfy { title in
             let parts: [String] = title.split(separator: "/", maxSplits: 1).map(String.init)
@@ -42,7 +43,7 @@ extension DataDiscardRequest {
     }
 
     /// Removes or sets aside the selected data, and returns messages for the user. Throws if an owner is running.
-    package func perform(_ directories: MeshDirectories) throws -> [String] {
+    package func discardLocalData(_ directories: MeshDirectories) throws -> [String] {
         let paths: MeshPaths = directories.paths
         let running: [ManagedWorkload] = try RunnerClient(paths)?.listInstances() ?? []
         if let instance = running.first(where: { $0.process != 0 && owners.contains($0.workload) }) {
@@ -72,7 +73,7 @@ extension DataDiscardRequest {
         for name in owners where removesImageVolumes {
             let changes: String = paths.managedImageChangesDirectory(name)
             let parents: [String] = FileBytes.entryNames(inDirectory: changes).flatMap {
-                ContainerLayerData.layers(in: "\(changes)/\($0)")
+                ContainerLayerData.writableLayers(in: "\(changes)/\($0)")
             }
             .map { $0.directory + "/volumes" }
             try VolumeRemoval.removeTrees(

@@ -33,7 +33,8 @@ extension ManagedVolume {
     /// Moves the directory `source` into place as this volume, superseding all other versions. The previous directory is set aside.
     ///
     /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
-    package func replace(by source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws {
+    package func replaceContent(with source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws
+    {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {
@@ -47,17 +48,17 @@ extension ManagedVolume {
             try setAside(paths)
             // Write the record before the move, because it tells other hosts that the replacement is unfinished.
             try records.write(record, of: qualifiedName)
-            try move(source, to: directory, paths)
+            try moveContent(source, to: directory, paths)
         }
     }
 
     /// Replaces the volume's content with restored data. The record of its backup repository is retained, so that a lost
     /// repository is still detected.
-    package func restore(by source: String, _ paths: MeshPaths) throws {
+    package func restoreContent(from source: String, _ paths: MeshPaths) throws {
         let records = VolumeRecords(paths: paths)
         let backups: VolumeRecord.BackupStatus =
             records.record(of: qualifiedName)?.backups.forNextHome ?? .init()
-        try replace(by: source, paths)
+        try replaceContent(with: source, paths)
         if backups.hasRepository { try records.update(qualifiedName) { $0.backups = backups } }
     }
 
@@ -67,7 +68,7 @@ extension ManagedVolume {
     }
 
     /// Makes this set-aside version the current volume, and sets the previous content aside.
-    package func replaceOriginal(_ paths: MeshPaths) throws {
+    package func restoreSetAsideVersion(_ paths: MeshPaths) throws {
         guard name.contains("@"),
             ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == qualifiedName })
         else {
@@ -85,11 +86,11 @@ extension ManagedVolume {
                 "\(volume.qualifiedName) is in use by a program", fix: "stop the program first")
         }
         try volume.requireNoMounts()
-        try volume.restore(by: directory, paths)
+        try volume.restoreContent(from: directory, paths)
     }
 
     /// Returns advice for a set-aside version that holds a database's latest writes, or nil for any other name.
-    package static func advice(onAside title: String) -> String? {
+    package static func laterWritesAdvice(forVersion title: String) -> String? {
         guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
         return "has database writes newer than its project's snapshot, and related files may be missing; "
             + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
@@ -106,20 +107,20 @@ extension ManagedVolume {
             // Clear the recorded location, because the user's directory would otherwise be linked again.
             (record.location, record.isMade) = ("", true)
             try records.write(record, of: qualifiedName)
-            let location: String = setAsidePath(paths)
+            let location: String = unusedSetAsidePath(paths)
             guard DurableFileOperations.rename(directory, to: location) else {
                 throw DiskSpace.writeError(location)
             }
         }
     }
 
-    func move(_ source: String, to location: String, _ paths: MeshPaths) throws {
+    func moveContent(_ source: String, to location: String, _ paths: MeshPaths) throws {
         let home = FilePath.directory(of: directory)
         try PrivateDirectory.make(home, in: paths)
         let run = try UserNamespaceCommands.run(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot create \(qualifiedName): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot create \(qualifiedName): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "check free disk space")
         }
         for changed in [home, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
@@ -128,7 +129,8 @@ extension ManagedVolume {
     /// Returns an unused path for a set-aside version, such as `data@a-20261224-120300`.
     ///
     /// - Parameter host: the host that wrote the content, or nil for this host.
-    func setAsidePath(of host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String {
+    func unusedSetAsidePath(writtenBy host: String? = nil, suffix: String = "", _ paths: MeshPaths) -> String
+    {
         var location =
             "\(directory)@\(host ?? ImageServerWorkload.localHostName(paths) ?? "here")-\(ManagedVolume.timestamp)"
         while FileStatus(location + suffix, followsLink: false) != nil { location += "+" }
@@ -138,7 +140,7 @@ extension ManagedVolume {
     /// Renames the volume to a set-aside name and deletes its record. If the volume links to a user's directory, only the link is
     /// renamed.
     func setAside(_ paths: MeshPaths) throws {
-        if FileStatus(directory, followsLink: false) != nil, case let location = setAsidePath(paths) {
+        if FileStatus(directory, followsLink: false) != nil, case let location = unusedSetAsidePath(paths) {
             guard DurableFileOperations.rename(directory, to: location) else {
                 throw DiskSpace.writeError(location)
             }

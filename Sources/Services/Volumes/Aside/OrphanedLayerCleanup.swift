@@ -18,31 +18,33 @@ import Workloads
 package enum OrphanedLayerCleanup {
     package static func runIfRequested(_ words: [String]) {
         guard words == [MeshPaths.orphanedChangesSubcommand] else { return }
-        let failures = sweep(.current())
+        let failures = cleanUpOrphanedLayers(.current())
         for failure in failures { AgentLog.write(failure.description) }
         exit(failures.isEmpty ? 0 : 1)
     }
 
     /// Cleans up the directories of all departed instances, and returns an error for each cleanup that failed.
-    package static func sweep(_ paths: MeshPaths) -> [CommandError] {
-        func left() -> [String] {
+    package static func cleanUpOrphanedLayers(_ paths: MeshPaths) -> [CommandError] {
+        func orphanedDirectoryNames() -> [String] {
             FileBytes.entryNames(inDirectory: paths.imageChangesDirectory).filter {
                 $0.hasPrefix(MeshPaths.leftChangesPrefix)
             }
         }
-        guard !left().isEmpty, let lock = try? SnapshotFile(paths.imageChangesDirectory, O_RDONLY) else {
+        guard !orphanedDirectoryNames().isEmpty,
+            let lock = try? SnapshotFile(paths.imageChangesDirectory, O_RDONLY)
+        else {
             return []
         }
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
-        return left().compactMap { name in
+        return orphanedDirectoryNames().compactMap { name in
             let directory = "\(paths.imageChangesDirectory)/\(name)"
             let parts = name.split(separator: ".")
             guard parts.count == 4,
                 let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
             else { return nil }
             do {
-                for (program, changes) in ContainerLayerData.layers(in: directory) {
+                for (program, changes) in ContainerLayerData.writableLayers(in: directory) {
                     let owner: WorkloadName =
                         (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload
                     try setVolumesAside(in: changes, of: owner, paths)
@@ -98,10 +100,10 @@ package enum OrphanedLayerCleanup {
         let parent = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(parent, in: paths)
         let run = try UserNamespaceCommands.run([
-            "sh", "-c", script, "sh", directory, volume.setAsidePath(paths), "\(parent)/.left",
+            "sh", "-c", script, "sh", directory, volume.unusedSetAsidePath(paths), "\(parent)/.left",
         ])
         guard run.hasSucceeded else {
-            throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
+            throw CommandError(ImageToolErrors.lastErrorMessage(run.errorOutput), fix: "")
         }
         for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
     }

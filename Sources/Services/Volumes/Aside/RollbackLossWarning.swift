@@ -21,7 +21,7 @@ package struct RollbackLossWarning {
             \.hostStatus)
         let others: [String] = group.dataVolumes.filter { $0 != volume }
         var text: String =
-            "\(group.part(with: volume).title) loses all writes to \(volume) since \(title) was set aside; "
+            "\(group.subgroup(containingVolume: volume).title) loses all writes to \(volume) since \(title) was set aside; "
             + "the current data is set aside in turn"
         if !others.isEmpty {
             text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"

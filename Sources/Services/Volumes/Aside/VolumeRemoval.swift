@@ -75,7 +75,7 @@ package struct VolumeRemoval {
 
     /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses home hosts from those
     /// statuses.
-    package func waitUntilReported() throws(CommandError) {
+    package func waitUntilHostsReportRemoval() throws(CommandError) {
         guard let hosts = DomainHosts.connectIfSynced(paths),
             let own = ImageServerWorkload.localHostName(paths)
         else {
@@ -92,7 +92,7 @@ package struct VolumeRemoval {
         let run: ExternalToolRun = try UserNamespaceCommands.removeTrees(directories)
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot remove \(subject): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot remove \(subject): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "try again")
         }
     }

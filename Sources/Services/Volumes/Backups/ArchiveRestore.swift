@@ -77,15 +77,15 @@ enum ArchiveRestore {
         let whole = "\(home)/.\(volume.name).whole"
         let run = try UserNamespaceCommands.runUnpackScript(
             script, [file, draft, whole], into: home,
-            eachSecond: RestoreProgress(into: home).report)
+            eachSecond: RestoreProgress(into: home).reportProgressIfDue)
         guard run.hasSucceeded else {
             if UserNamespaceCommands.lacksDiskSpace(for: [file], at: home) {
                 throw WriteFailure.diskFull(volume.qualifiedName)
             }
             throw CommandError(
-                "cannot restore \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot restore \(file): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "specify an archive created by mesh volume backup")
         }
-        try volume.restore(by: whole, paths)
+        try volume.restoreContent(from: whole, paths)
     }
 }

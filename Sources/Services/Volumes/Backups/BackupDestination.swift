@@ -29,7 +29,7 @@ struct BackupDestination {
     /// same namespace, because each namespace has its own repository there.
     private var backedUpVolumeRecords: [VolumeRecord] {
         VolumeRecords(paths: paths).all.filter { record in
-            !record.isCopy && record.backups.matching(for: settings).hasRepository
+            !record.isCopy && record.backups.resetUnlessMatching(settings).hasRepository
                 && (settings.host == nil || record.volumes.allSatisfy { $0.hasPrefix(group.namespace + "/") })
         }
     }
@@ -60,7 +60,7 @@ struct BackupDestination {
         return Array(keys.values)
     }
 
-    func rejectRepository(other id: String) throws(CommandError) {
+    func requireSameRepository(id: String) throws(CommandError) {
         let known = backedUpVolumeRecords.filter { $0.volumes.contains(where: group.volumes.contains) }.map(
             \.backups)
         guard known.contains(where: { $0.hasRepositoryID && $0.repository != id }) else { return }

@@ -20,11 +20,11 @@ package struct BackupKey {
 
     package init(text: String) { self.text = text }
 
-    var id: String { BackupSettings.id(ofKey: text) }
+    var id: String { BackupSettings.keyFingerprint(of: text) }
 
     // MARK: Local key files
 
-    private static func directory(_ volume: String, _ paths: MeshPaths) -> String {
+    private static func keyDirectory(forVolume volume: String, _ paths: MeshPaths) -> String {
         "\(paths.backupKeysDirectory)/\(ManagedVolume(volume, in: paths).namespace)"
     }
 
@@ -39,7 +39,7 @@ package struct BackupKey {
         -> BackupKey?
     {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
-        return read("\(directory(volume, paths))/\(settings.keyID)").flatMap {
+        return read("\(keyDirectory(forVolume: volume, paths))/\(settings.keyID)").flatMap {
             $0.id == settings.keyID ? $0 : nil
         }
     }
@@ -47,7 +47,7 @@ package struct BackupKey {
     /// Saves the key under its id, and as each volume's last key, which a later `mesh apply` reuses.
     package func save(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
-        let directory = BackupKey.directory(first, paths)
+        let directory = BackupKey.keyDirectory(forVolume: first, paths)
         try PrivateDirectory.make(directory, in: paths)
         let lock = try SnapshotFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
@@ -59,8 +59,10 @@ package struct BackupKey {
 
     /// Returns the most recently saved key of the first volume in `volumes` that has a saved key on this host.
     package static func lastSavedKey(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
-        volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
-            .first
+        volumes.lazy.compactMap {
+            read("\(keyDirectory(forVolume: $0, paths))/of-\(ManagedVolume($0, in: paths).name)")
+        }
+        .first
     }
 
     // MARK: Fetching keys from other hosts
@@ -101,7 +103,7 @@ package struct BackupKey {
         )
     }
 
-    package static func answer(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
+    package static func keyResponse(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
         -> HostMessage
     {
         guard peer.mayRun(group.workloads), let settings = group.backups.first,

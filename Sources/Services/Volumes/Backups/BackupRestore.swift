@@ -33,7 +33,7 @@ package enum BackupRestore {
         guard let backup = backups.backup(of: volume.qualifiedName, choice) else {
             throw choice.notFoundError(of: volume.qualifiedName)
         }
-        if choice == .newest, let last = backups.last(of: volume.qualifiedName), last != backup {
+        if choice == .newest, let last = backups.lastMadeBackup(of: volume.qualifiedName), last != backup {
             UserNotices.send(
                 Table.sanitized(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
@@ -45,7 +45,7 @@ package enum BackupRestore {
         }
         let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.qualifiedName) }
-        let foreign: [String] = group.map { self.volumes(apartFrom: $0, among: groups) } ?? []
+        let foreign: [String] = group.map { self.unrelatedVolumes(outside: $0, in: groups) } ?? []
         let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
             ManagedVolume($0, in: paths)
         }
@@ -89,13 +89,13 @@ package enum BackupRestore {
         for volume in volumes { try volume.requireNotRunning(directories) }
         // Set all volumes aside first, so that after a crash midway the services can't start on a mix of old and restored data.
         for volume in volumes where volumes.count > 1 { try volume.setAsideKeepingRecords(paths) }
-        for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
+        for volume in volumes { try volume.restoreContent(from: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
 
     /// Returns the volumes of services outside `group`, which a restore skips even if they are in the backup. Compares the specs'
     /// group keys, which stay valid during a move.
-    private static func volumes(apartFrom group: VolumeGroup, among groups: [VolumeGroup]) -> [String] {
+    private static func unrelatedVolumes(outside group: VolumeGroup, in groups: [VolumeGroup]) -> [String] {
         let keys = Set(group.members.map(\.spec.placement.data.group)).subtracting([""])
         return groups.filter { other in
             !other.volumes.contains(where: group.volumes.contains)

@@ -43,7 +43,7 @@ package struct HostedRepository {
         }
         let directory = directory(of: group.volumes[0], keyID: keyID, paths)
         let repository = HostedRepository(
-            directory: directory, draft: "\(directory)/.coming-\(VolumeRecord.key(of: group.volumes))",
+            directory: directory, draft: "\(directory)/.coming-\(VolumeRecord.shortHash(of: group.volumes))",
             paths: paths)
         try link.send(.done)
         while let head = try? link.receive(atMost: 2 * RepositoryRequest.headBytesMaximum) {
@@ -67,20 +67,21 @@ package struct HostedRepository {
             }
             try DiskSpace.syncFileSystem(directory)
         case (.get, .list(let kind)):
-            return response(
-                fields: ["Content-Type: application/vnd.x.restic.rest.v2"], body: Array("\(list(kind))".utf8))
+            return httpResponse(
+                fields: ["Content-Type: application/vnd.x.restic.rest.v2"],
+                body: Array("\(fileListJSON(ofKind: kind))".utf8))
         case (.get, .file(let name)), (.head, .file(let name)):
-            return try read("\(directory)/\(name)", request)
+            return try readResponse(forFile: "\(directory)/\(name)", request)
         case (.post, .file(let name)): try write(body, to: name)
         case (.delete, .file(let name)) where name.hasPrefix("keys/"):
             try RepositoryDirectory(path: directory).setAside(key: String(name.dropFirst(5)))
         case (.delete, .file(let name)): unlink("\(directory)/\(name)")
-        default: return response("405 Method Not Allowed")
+        default: return httpResponse("405 Method Not Allowed")
         }
-        return response()
+        return httpResponse()
     }
 
-    private func list(_ kind: String) -> JSON {
+    private func fileListJSON(ofKind kind: String) -> JSON {
         let top = "\(directory)/\(kind)"
         return .list(
             (kind == "data" ? FileBytes.entryNames(inDirectory: top).map { "\(top)/\($0)" } : [top]).flatMap {
@@ -93,15 +94,15 @@ package struct HostedRepository {
             })
     }
 
-    private func read(_ path: String, _ request: RepositoryRequest) throws -> [UInt8] {
-        guard let size = FileStatus(path)?.size else { return response("404 Not Found") }
-        guard request.method == .get else { return response(length: size) }
+    private func readResponse(forFile path: String, _ request: RepositoryRequest) throws -> [UInt8] {
+        guard let size = FileStatus(path)?.size else { return httpResponse("404 Not Found") }
+        guard request.method == .get else { return httpResponse(length: size) }
         let file = try SnapshotFile(path, O_RDONLY)
-        guard let range = request.range else { return response(body: try file.read(size, at: 0)) }
-        guard range.lowerBound < size else { return response("416 Range Not Satisfiable") }
+        guard let range = request.range else { return httpResponse(body: try file.read(size, at: 0)) }
+        guard range.lowerBound < size else { return httpResponse("416 Range Not Satisfiable") }
         let first = range.lowerBound
         let last = min(range.upperBound, size - 1)
-        return response(
+        return httpResponse(
             "206 Partial Content", fields: ["Content-Range: bytes \(first)-\(last)/\(size)"],
             body: try file.read(last - first + 1, at: first))
     }
@@ -122,7 +123,7 @@ package struct HostedRepository {
         try DiskSpace.syncFile(Directory.parent(of: parent))
     }
 
-    private func response(
+    private func httpResponse(
         _ status: String = "200 OK", fields: [String] = [], length: Int? = nil, body: [UInt8] = []
     ) -> [UInt8] {
         let common = ["Connection: close", "Content-Length: \(length ?? body.count)"]

@@ -20,7 +20,7 @@ struct MismatchedKeyFiles {
     /// Moves the files that use a different master key out of the repository, and returns their number.
     func setAside() throws -> Int {
         try directory.withLock {
-            let names = try undecryptableFiles("lock", in: "locks") + backupFiles()
+            let names = try undecryptableFiles("lock", in: "locks") + mismatchedBackupFiles()
             for name in names { try directory.setAside(name) }
             return names.count
         }
@@ -28,7 +28,7 @@ struct MismatchedKeyFiles {
 
     /// Returns the packs, snapshots and indexes that use a different master key. Indexes come last, so that an interrupted repair
     /// can resume.
-    private func backupFiles() throws -> [String] {
+    private func mismatchedBackupFiles() throws -> [String] {
         guard try !command.runUnchecked(["check", "--no-lock"]).hasSucceeded else { return [] }
         // List the packs before reading the indexes. No backup can start while an undecryptable index exists. If such an index is
         // found, none of the listed packs therefore belongs to a running backup.
@@ -37,7 +37,7 @@ struct MismatchedKeyFiles {
         }
         var (indexes, indexed): ([String], Set<String>) = ([], [])
         for id in directory.names(in: "index") {
-            guard let index = try decrypted("index", id, in: "index") else {
+            guard let index = try decryptedContent(ofKind: "index", id: id, in: "index") else {
                 indexes.append("index/" + id)
                 continue
             }
@@ -54,20 +54,23 @@ struct MismatchedKeyFiles {
     }
 
     private func undecryptableFiles(_ kind: String, in subdirectory: String) throws -> [String] {
-        try directory.names(in: subdirectory).filter { try decrypted(kind, $0, in: subdirectory) == nil }
-            .map { "\(subdirectory)/\($0)" }
+        try directory.names(in: subdirectory).filter {
+            try decryptedContent(ofKind: kind, id: $0, in: subdirectory) == nil
+        }
+        .map { "\(subdirectory)/\($0)" }
     }
 
     /// Decrypts a repository file. The file is attributed to another master key if its hash matches its name, and restic rejects
     /// it twice while still able to read the config.
     ///
     /// - Returns: nil for a file of another master key, or an empty array if the file was deleted meanwhile.
-    private func decrypted(_ kind: String, _ id: String, in subdirectory: String) throws -> [UInt8]? {
+    private func decryptedContent(ofKind kind: String, id: String, in subdirectory: String) throws -> [UInt8]?
+    {
         let name = "\(subdirectory)/\(id)"
         for _ in 0..<2 {
             let run = try command.runUnchecked(["cat", "--no-lock", kind, id])
             if run.hasSucceeded { return run.output }
-            guard run.status == 1 << 8 else { throw command.failure(of: run, "cat") }
+            guard run.status == 1 << 8 else { throw command.commandError(for: run, subcommand: "cat") }
             guard let bytes = try directory.read(name, atMost: MismatchedKeyFiles.fileBytesMaximum) else {
                 return []
             }

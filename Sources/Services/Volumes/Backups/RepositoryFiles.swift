@@ -12,7 +12,7 @@ protocol RepositoryFiles {
     ///
     /// - Parameter name: `config` or `keys/NAME`.
     func read(_ name: String) throws -> [UInt8]?
-    func keyNames() throws -> [String]
+    func keyFileNames() throws -> [String]
     func setAside(key name: String) throws
 }
 
@@ -26,7 +26,7 @@ struct RepositoryDirectory: RepositoryFiles {
         return try FileContent.read("\(path)/\(name)", atMost: maximum)
     }
 
-    func keyNames() -> [String] { names(in: "keys") }
+    func keyFileNames() -> [String] { names(in: "keys") }
 
     /// Returns the names of the complete files in `subdirectory`, which restic names by their hashes.
     func names(in subdirectory: String) -> [String] {
@@ -75,7 +75,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
 
     func read(_ name: String) throws -> [UInt8]? { try sendRequest(.get, name) }
 
-    func keyNames() throws -> [String] {
+    func keyFileNames() throws -> [String] {
         let names =
             JSON(parsing: try sendRequest(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
         return names.filter { ImageName.isDigest("sha256:" + $0) }
@@ -86,7 +86,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
     /// Sends a request for the file `name`. Returns the response body, or nil for any status other than 200.
     private func sendRequest(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
         let response = try CommandError.withHostPrefix(host) {
-            let open = try link ?? RepositoryRelay.open(request, at: host, paths)
+            let open = try link ?? RepositoryRelay.openLink(sending: request, to: host, paths)
             link = open
             try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
             try open.send([UInt8]())

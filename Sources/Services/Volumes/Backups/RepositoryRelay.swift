@@ -29,7 +29,7 @@ final class RepositoryRelay {
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
         let link = try CommandError.withHostPrefix(host) {
-            try RepositoryRelay.open(request, at: host, paths)
+            try RepositoryRelay.openLink(sending: request, to: host, paths)
         }
         guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
             throw CommandError(
@@ -41,7 +41,7 @@ final class RepositoryRelay {
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             signal(SIGCHLD, SIG_IGN)
             signal(SIGPIPE, SIG_IGN)
-            do { while true { try RepositoryRelay.relay(listener, token, link) } } catch {
+            do { while true { try RepositoryRelay.relayNextConnection(listener, token, link) } } catch {
                 try? other.send(
                     HostMessage.refused(what: CommandError(error).what, fix: CommandError(error).fix)
                         .encoded())
@@ -58,7 +58,8 @@ final class RepositoryRelay {
 
     /// Connects to the backup host and sends `request`. Retries, because that host may not yet know of a new order or of a host's
     /// removal.
-    static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int = 4) throws
+    static func openLink(sending request: HostMessage, to host: String, _ paths: MeshPaths, tries: Int = 4)
+        throws
         -> HostLink
     {
         do {
@@ -69,7 +70,7 @@ final class RepositoryRelay {
         } catch {
             guard tries > 1 else { throw error }
             sleep(2)
-            return try open(request, at: host, paths, tries: tries - 1)
+            return try openLink(sending: request, to: host, paths, tries: tries - 1)
         }
     }
 
@@ -91,7 +92,7 @@ final class RepositoryRelay {
     }
 
     /// Relays a single connection, which carries one request.
-    private static func relay(_ listener: Int32, _ token: String, _ link: HostLink) throws {
+    private static func relayNextConnection(_ listener: Int32, _ token: String, _ link: HostLink) throws {
         guard let socket = Socket.acceptBlocking(from: listener) else { return }
         let client = FramedStream(descriptor: socket)
         defer { close(client.descriptor) }

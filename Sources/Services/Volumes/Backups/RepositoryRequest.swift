@@ -15,7 +15,7 @@ struct RepositoryRequest: Equatable {
         case delete = "DELETE"
     }
 
-    enum Subject: Equatable {
+    enum Resource: Equatable {
         case repository
         case list(kind: String)
         /// The file's path within the repository.
@@ -25,7 +25,7 @@ struct RepositoryRequest: Equatable {
     let method: Method
     /// The first component of the URL path, which holds the access token.
     let token: String
-    let subject: Subject
+    let subject: Resource
     private(set) var bodyBytes = 0
     private(set) var range: ClosedRange<Int>?
 
@@ -34,7 +34,9 @@ struct RepositoryRequest: Equatable {
         let message = HTTPMessageHead(parsing: head)
         guard let request = message.request, let method = Method(rawValue: request.method) else { return nil }
         let parts = request.target.prefix { $0 != "?" }.split(separator: "/").map(String.init)
-        guard let token = parts.first, let subject = RepositoryRequest.subject(Array(parts[1...])) else {
+        guard let token = parts.first,
+            let subject = RepositoryRequest.parseResource(pathComponents: Array(parts[1...]))
+        else {
             return nil
         }
         self.method = method
@@ -57,7 +59,7 @@ struct RepositoryRequest: Equatable {
         }
     }
 
-    private static func subject(_ parts: [String]) -> Subject? {
+    private static func parseResource(pathComponents parts: [String]) -> Resource? {
         guard let kind = parts.first else { return .repository }
         if parts == ["config"] { return .file(kind) }
         guard kinds.contains(kind) else { return nil }

@@ -40,14 +40,14 @@ extension Restic {
             }
             return try openExisting(destination, scratch)
         }
-        try destination.rejectRepository(other: id)
+        try destination.requireSameRepository(id: id)
         return id
     }
 
     /// Selects the key file that matches the config without repairing the repository, because a restore must not modify it.
     func chooseKeyFile() throws {
         try withDestinationLock { scratch in
-            command.keyHint = try keyFiles(for: command.key, scratch)?.fitting
+            command.keyHint = try classifyKeyFiles(for: command.key, scratch)?.fitting
         }
     }
 
@@ -70,7 +70,7 @@ extension Restic {
             let deadline = MonotonicTime.millisecondsExcludingSuspend() + wait * 1_000
             while MonotonicTime.millisecondsExcludingSuspend() < deadline {
                 sleep(2)
-                if (try? repositoryID(by: command)) != nil { return }
+                if (try? repositoryID(using: command)) != nil { return }
             }
             try command.run(["init"])
             return
@@ -81,7 +81,7 @@ extension Restic {
         }
     }
 
-    private func repositoryID(by command: ResticCommand) throws -> String {
+    private func repositoryID(using command: ResticCommand) throws -> String {
         guard let id = JSON(parsing: try command.run(["cat", "config", "--no-lock"]))?["id"].text else {
             throw CommandError("restic did not report the repository id", fix: "install restic 0.14 or later")
         }
@@ -90,19 +90,19 @@ extension Restic {
 
     /// Opens an existing repository, repairing it and adding this service's key if necessary. Returns the repository's id.
     private func openExisting(_ destination: BackupDestination, _ scratch: SnapshotStore) throws -> String {
-        func repairedIdentity() throws -> String {
-            command.keyHint = try repair(at: destination, scratch)
-            return try repositoryID(by: command)
+        func repairAndReadID() throws -> String {
+            command.keyHint = try repairKeyFiles(at: destination, scratch)
+            return try repositoryID(using: command)
         }
-        do { return try repairedIdentity() } catch {
+        do { return try repairAndReadID() } catch {
             guard
                 try destination.otherKeys().contains(where: {
-                    try addOwnKey(by: $0, at: destination, scratch)
+                    try addOwnKey(using: $0, at: destination, scratch)
                 })
             else {
                 throw error
             }
-            return try repairedIdentity()
+            return try repairAndReadID()
         }
     }
 
@@ -112,14 +112,14 @@ extension Restic {
     /// scratch repository, to avoid parsing restic's error messages.
     ///
     /// - Returns: nil if there are fewer than two key files, or none matches.
-    private func keyFiles(for key: BackupKey, _ scratch: SnapshotStore) throws -> (
+    private func classifyKeyFiles(for key: BackupKey, _ scratch: SnapshotStore) throws -> (
         fitting: String, unfit: [String]
     )? {
-        guard let files, case let names = try files.keyNames().prefix(Restic.keyFilesMaximum),
+        guard let files, case let names = try files.keyFileNames().prefix(Restic.keyFilesMaximum),
             names.count > 1,
             let config = try files.read("config")
         else { return nil }
-        func opens(_ chosen: [String]) throws -> Bool {
+        func canOpenWithKeyFiles(_ chosen: [String]) throws -> Bool {
             scratch.remove()
             try PrivateDirectory.make(scratch.directory + "/keys", in: paths)
             try FileContent.write(config, to: scratch.directory + "/config")
@@ -128,21 +128,27 @@ extension Restic {
                     try files.read("keys/" + name) ?? [], to: "\(scratch.directory)/keys/\(name)")
             }
             let trial = ResticCommand(repository: scratch.directory, key: key, keyHint: chosen[0])
-            return (try? repositoryID(by: trial)) != nil
+            return (try? repositoryID(using: trial)) != nil
         }
-        guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
+        guard let fitting = try names.first(where: { try canOpenWithKeyFiles([$0]) }) else { return nil }
         // restic skips key files of other passwords, so a key file is mismatched if trying it first makes the open fail. Try
         // twice to rule out a transient failure.
         return (
             fitting,
-            try names.filter { try $0 != fitting && !opens([$0, fitting]) && !opens([$0, fitting]) }
+            try names.filter {
+                try $0 != fitting && !canOpenWithKeyFiles([$0, fitting])
+                    && !canOpenWithKeyFiles([$0, fitting])
+            }
         )
     }
 
     /// Sets aside mismatched key files and the files written with them. Returns the matching key file if there were several to
     /// choose from.
-    private func repair(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String? {
-        guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
+    private func repairKeyFiles(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String?
+    {
+        guard let files, let (fitting, unfit) = try classifyKeyFiles(for: command.key, scratch) else {
+            return nil
+        }
         command.keyHint = fitting
         // Also check on the first open, because the second master key may have another password. Only a local directory needs the
         // check, because a backup host never replaces a config.
@@ -166,7 +172,9 @@ extension Restic {
     /// Adds this service's key to a repository that another service of the project created, using that service's key `other`.
     ///
     /// - Returns: false if `other` can't open the repository either, or the key was already added.
-    private func addOwnKey(by other: BackupKey, at destination: BackupDestination, _ scratch: SnapshotStore)
+    private func addOwnKey(
+        using other: BackupKey, at destination: BackupDestination, _ scratch: SnapshotStore
+    )
         throws
         -> Bool
     {
@@ -174,7 +182,7 @@ extension Restic {
         let user = "mesh-\(command.key.id)"
         defer { command = own }
         command.key = other
-        command.keyHint = try repair(at: destination, scratch)
+        command.keyHint = try repairKeyFiles(at: destination, scratch)
         guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
             JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
         else { return false }

@@ -39,12 +39,12 @@ final class Restic {
             command.repository = HostedRepository.directory(of: volume, keyID: key.id, paths)
             // Use the local directory if the backup host is unknown, because a host that has left its domain still has the
             // backups that it stored.
-            func isKnown() throws -> Bool {
+            func isBackupHostKnown() throws -> Bool {
                 try DomainHosts.connectIfSynced(paths)?.allHosts().contains { $0.hostStatus.host == host }
                     ?? false
             }
             if host != ImageServerWorkload.localHostName(paths),
-                try isKnown() || FileStatus(command.repository) == nil
+                try isBackupHostKnown() || FileStatus(command.repository) == nil
             {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
                 command.relay = relay
@@ -72,7 +72,7 @@ final class Restic {
     /// - Parameter tree: the directory that contains the volumes under their names.
     func backUp(_ volumes: [String], _ lineages: [String: VolumeLineage], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
-        let tags: [String] = try backups().tags(of: volumes, lineages)
+        let tags: [String] = try backups().newBackupTags(for: volumes, lineages)
         let words = ["backup", "--host", "mesh", "--tag", tags.joined(separator: ","), "--"] + names
         try withDestinationLock { _ in
             do { try runRetryingOnLock(words, in: tree) } catch {
@@ -172,7 +172,7 @@ final class Restic {
             if takesLock { _ = try? command.run(["unlock"]) }
             let run = try command.runUnchecked(words, in: directory, writingTo: only)
             if run.hasSucceeded { return run.output }
-            let failure = command.failure(of: run, words[0])
+            let failure = command.commandError(for: run, subcommand: words[0])
             guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isDiskFull
             else {
                 throw failure

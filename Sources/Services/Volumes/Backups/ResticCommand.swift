@@ -22,7 +22,7 @@ struct ResticCommand {
     @discardableResult
     func run(_ words: [String]) throws -> [UInt8] {
         let run = try runUnchecked(words)
-        guard run.hasSucceeded else { throw failure(of: run, words[0]) }
+        guard run.hasSucceeded else { throw commandError(for: run, subcommand: words[0]) }
         return run.output
     }
 
@@ -47,12 +47,12 @@ struct ResticCommand {
         return try UserNamespaceCommands.run(
             confinement + start + options + words,
             hasStalled: {
-                progress?.report()
+                progress?.reportProgressIfDue()
                 return relay?.failure != nil
             })
     }
 
-    func failure(of run: ExternalToolRun, _ subcommand: String) -> CommandError {
+    func commandError(for run: ExternalToolRun, subcommand: String) -> CommandError {
         relay?.failure
             ?? CommandError(
                 "restic \(subcommand): \(ResticCommand.errorMessage(in: run.errorOutput))",
@@ -67,6 +67,6 @@ struct ResticCommand {
         let lines = errorOutput.split(separator: "\n")
         if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
         let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }
-        return ImageToolErrors.lastOutput(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
+        return ImageToolErrors.lastErrorMessage(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
     }
 }

@@ -24,18 +24,18 @@ struct RestoreCheck {
 
     /// Returns a trial run for each of the group's services that has a health check, no dependencies and no schedule. Returns
     /// none if the backup settings disable trial starts.
-    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
+    static func checks(for group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
         guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(
-                namespace: "mesh", name: "trial-" + VolumeRecord.key(of: group.volumes))
+                namespace: "mesh", name: "trial-" + VolumeRecord.shortHash(of: group.volumes))
         else { return [] }
         return group.members.map(\.spec).filter {
-            !checks(of: $0).isEmpty && $0.needs.isEmpty && !$0.schedule.isSet
+            !healthChecks(of: $0).isEmpty && $0.needs.isEmpty && !$0.schedule.isSet
         }
         .map { RestoreCheck(spec: $0, name: name, paths: paths) }
     }
 
-    private static func checks(of spec: WorkloadSpec) -> [HealthCheck] {
+    private static func healthChecks(of spec: WorkloadSpec) -> [HealthCheck] {
         ([spec.health, spec.readiness?.check] + spec.checks.flatMap { [$0.health, $0.readiness] }).compactMap
         { $0 }
     }
@@ -54,7 +54,7 @@ struct RestoreCheck {
     ///
     /// - Parameter tree: the directory with the restored volumes under their names. They are moved out for the trial and back
     ///   afterwards.
-    func run(on tree: String) throws {
+    func runTrialInstance(on tree: String) throws {
         guard var original = spec.readConfiguration() else {
             throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
         }
@@ -96,7 +96,7 @@ struct RestoreCheck {
         let file = FilePath.directory(of: tree) + "/trial.yaml"
         try KeyFiles.replace(
             file, Array(ConfigYAMLWriter.configFileText(isolatedConfiguration(original, volumes)).utf8))
-        try launch(file)
+        try launchTrial(configFile: file)
     }
 
     /// Redirects bind mounts and image-declared volumes to the restored data. A mount of a volume's subdirectory remains a
@@ -114,7 +114,7 @@ struct RestoreCheck {
     private func isolatedConfiguration(_ original: WorkloadConfiguration, _ volumes: [String])
         -> WorkloadConfiguration
     {
-        func redirect(_ image: inout ImageSettings) {
+        func redirectVolumes(_ image: inout ImageSettings) {
             for (index, volume) in image.volumes.enumerated() {
                 switch volume.source {
                 case .named(let source):
@@ -135,12 +135,12 @@ struct RestoreCheck {
         if !trial.image.name.isEmpty, trial.image.hostName.isEmpty {
             trial.image.hostName = spec.workload.name
         }
-        redirect(&trial.image)
-        for index in trial.programs.indices { redirect(&trial.programs[index].image) }
+        redirectVolumes(&trial.image)
+        for index in trial.programs.indices { redirectVolumes(&trial.programs[index].image) }
         return trial
     }
 
-    private func launch(_ file: String) throws {
+    private func launchTrial(configFile file: String) throws {
         let words = [try ProgramSearch.requireMeshProgram("mesh-launch"), "--config", file]
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         let child = try CapturedChildProcess {
@@ -161,11 +161,11 @@ struct RestoreCheck {
 
     /// Polls the health checks until they pass. Returns nil on success, or a message with the last output of the failing check.
     private func waitForHealthChecks(unless hasEnded: () -> Bool) -> String? {
-        for check in RestoreCheck.checks(of: spec) {
+        for check in RestoreCheck.healthChecks(of: spec) {
             let duration =
                 check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
             let deadline = MonotonicTime.millisecondsExcludingSuspend() + 120_000 + Int(clamping: duration)
-            while let illness = runHealthCheck(check) {
+            while let illness = healthCheckFailure(check) {
                 guard !hasEnded(), MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     return "its health check failed: \(illness)"
                 }
@@ -175,7 +175,7 @@ struct RestoreCheck {
         return nil
     }
 
-    private func runHealthCheck(_ check: HealthCheck) -> String? {
+    private func healthCheckFailure(_ check: HealthCheck) -> String? {
         let child = try? CapturedChildProcess {
             let socket = try LauncherCommandSocket(of: name.description, in: paths)
             var run = try ExecSession(check.runRequest, isInteractive: false, at: socket)
@@ -217,7 +217,7 @@ private final class CapturedChildProcess {
     var lastOutput: String {
         lseek(output, max(0, lseek(output, 0, SEEK_END) - 4_096), SEEK_SET)
         let bytes = (try? FileContent.read(output, named: "output", atMost: 4_096)) ?? []
-        return String(ImageToolErrors.lastOutput(String(decoding: bytes, as: UTF8.self)).prefix(200))
+        return String(ImageToolErrors.lastErrorMessage(String(decoding: bytes, as: UTF8.self)).prefix(200))
     }
 
     func wait(milliseconds: Int) {

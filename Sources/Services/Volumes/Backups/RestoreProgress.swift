@@ -16,9 +16,12 @@ package final class RestoreProgress {
     }
 
     /// Samples the free disk space, and sends a progress notice if one is due.
-    package func report() {
+    package func reportProgressIfDue() {
         let now: Int = min(free, DiskSpace.availableBytes(at: directory) ?? free)
-        if now < free, let line = progress.add(free - now, at: MonotonicTime.millisecondsExcludingSuspend()) {
+        if now < free,
+            let line = progress.recordTransferredBytes(
+                free - now, at: MonotonicTime.millisecondsExcludingSuspend())
+        {
             UserNotices.send(line)
         }
         free = now

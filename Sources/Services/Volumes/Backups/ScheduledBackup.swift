@@ -37,7 +37,7 @@ package struct ScheduledBackup {
     }
 
     private var state: VolumeRecord.BackupStatus {
-        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).matching(for: settings)
+        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).resetUnlessMatching(settings)
     }
 
     /// The job's name. The name changes with the settings and volumes, and with the availability of the key or backup host. A new
@@ -63,7 +63,7 @@ package struct ScheduledBackup {
         return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
     }
 
-    private var multiPartGroupKey: String { group.hasSeveralParts ? VolumeRecord.key(of: volumes) : "" }
+    private var multiPartGroupKey: String { group.hasSeveralParts ? VolumeRecord.shortHash(of: volumes) : "" }
 
     private var isBackupDue: Bool {
         guard volumesWithoutBackup.isEmpty else { return true }
@@ -102,7 +102,7 @@ package struct ScheduledBackup {
                 settings, key: try BackupKey.loadOrFetch(for: group, paths), for: volumes[0], paths)
             let id = try restic.open(at: place)
             // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
-            let isMissing = try !isWanted && restic.backups().last(of: volumes[0]) == nil
+            let isMissing = try !isWanted && restic.backups().lastMadeBackup(of: volumes[0]) == nil
             // Find the volumes already backed up to this repository. A service that joined the group may have used another key
             // for them.
             let known: [String] = volumes.filter { volume in
@@ -114,8 +114,9 @@ package struct ScheduledBackup {
             try updateBackupRecords { $0.repository = id }
             if isWanted || isMissing {
                 isMade = try backUp(
-                    restic, by: store,
-                    unlessFound: isForced ? [] : volumesWithoutBackup.filter { !known.contains($0) })
+                    restic, using: store,
+                    unlessAlreadyBackedUp: isForced ? [] : volumesWithoutBackup.filter { !known.contains($0) }
+                )
             }
             if isMade {
                 // Test the restore before pruning, so that older backups are retained while the newest fails its trial.
@@ -135,10 +136,12 @@ package struct ScheduledBackup {
     ///
     /// - Parameter new: the volumes that this host has never backed up.
     /// - Returns: false, without backing up, if the repository already has a backup of any volume in `new`.
-    private func backUp(_ restic: Restic, by store: SnapshotStore, unlessFound new: [String]) throws -> Bool {
+    private func backUp(_ restic: Restic, using store: SnapshotStore, unlessAlreadyBackedUp new: [String])
+        throws -> Bool
+    {
         for volume in volumes { try ManagedVolume(volume, in: paths).requireIntactLink() }
         // A service that was redeployed after data loss must not supersede the backup that is about to be restored.
-        if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
+        if !new.isEmpty, let found = try new.compactMap(restic.backups().lastMadeBackup(of:)).first {
             try updateBackupRecords {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
                 $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? multiPartGroupKey : ""
@@ -148,7 +151,7 @@ package struct ScheduledBackup {
         // Before the first backup, wait for the service to be healthy, because a database wouldn't start from a half-initialized
         // snapshot.
         if !new.isEmpty { RestoreCheck.waitForLiveServices(of: group, paths) }
-        try VolumeExaminer(group, paths).verify(group)
+        try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
         let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
         for member in group.members { try runPreBackupCommand(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
@@ -164,16 +167,16 @@ package struct ScheduledBackup {
     /// Runs the weekly restore test if it is due. The test restores into the snapshot's directory, which has just had enough
     /// space for the same data.
     private func testRestoreIfDue(_ restic: Restic, in store: SnapshotStore) throws {
-        let trials = RestoreCheck.all(of: group, paths)
+        let trials = RestoreCheck.checks(for: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // Allow the test to run an hour early, because a daily backup could otherwise postpone it by a day.
         guard WallTime.currentSeconds() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
-        guard let backup = try restic.backups().last(of: volumes[0]) else {
+        guard let backup = try restic.backups().lastMadeBackup(of: volumes[0]) else {
             throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")
         }
         let tree = try restic.restore(backup, into: store)
         try updateBackupRecords { $0.trialTime = UInt64(WallTime.currentSeconds()) }
-        for trial in trials { try trial.run(on: tree) }
+        for trial in trials { try trial.runTrialInstance(on: tree) }
         if !trials.isEmpty { try updateBackupRecords { $0.startTime = UInt64(WallTime.currentSeconds()) } }
     }
 
@@ -188,7 +191,7 @@ package struct ScheduledBackup {
             ])
         guard run.hasSucceeded else {
             throw CommandError(
-                "the backup's before: command failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "the backup's before: command failed: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "test the command with mesh exec")
         }
     }
@@ -196,7 +199,7 @@ package struct ScheduledBackup {
     private func updateBackupRecords(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
         for volume in volumes {
             try VolumeRecords(paths: paths).update(volume) {
-                $0.backups = $0.backups.matching(for: settings)
+                $0.backups = $0.backups.resetUnlessMatching(settings)
                 change(&$0.backups)
             }
         }

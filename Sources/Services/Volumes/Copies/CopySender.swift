@@ -35,7 +35,7 @@ package final class CopySender {
     )
         throws
     {
-        try VolumeExaminer(group, paths).verify(group)
+        try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
         try self.init(unverified: group, tries: tries, paths, move: move)
     }
 
@@ -53,7 +53,7 @@ package final class CopySender {
         }
         let taken =
             if let move {
-                try move.snapshot(of: volumes, among: group.volumes, tries: tries, paths)
+                try move.takeSnapshot(of: volumes, groupVolumes: group.volumes, tries: tries, paths)
             } else {
                 try Snapshot(
                     of: volumes, in: SnapshotStore(.own, of: group.volumes, in: paths), tries: tries, paths)
@@ -85,10 +85,10 @@ package final class CopySender {
         }
         var record = record
         record.sourceClock = VolumeRecords.currentMilliseconds
-        record.lineages = try points.offer(to: link.peer.host)
+        record.lineages = try points.recordOffer(to: link.peer.host)
         let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.cpuArchitecture)
         try content.send(offer, over: link)
-        points.confirm(by: link.peer.host)
+        points.recordReceipt(by: link.peer.host)
         guard !isDraft else { return }
         SentSnapshot(digest: content.digest, lineages: record.lineages).store(
             for: link.peer.host, in: snapshot.store)
@@ -98,12 +98,12 @@ package final class CopySender {
     /// the version history, and therefore no local write.
     ///
     /// - Parameter isRoutine: whether an unchanged copy that is still recent may be skipped.
-    private func renew(on host: String, holder: HostStatus?, isRoutine: Bool) throws {
+    private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
         var record = record
         record.lineages = LineageRecords(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
         let same: VolumeRecord? = holder?.details.volumeCopies(containing: record.volumes).first {
-            snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSame(record, as: $0)
+            snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSameVersion(record, as: $0)
         }
         if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,
             (same.time..<same.time + CopySender.idleMilliseconds).contains(record.time)
@@ -119,8 +119,9 @@ package final class CopySender {
     // MARK: Copies
 
     /// Updates as many copies as the service is configured to have, and records in its volumes' records why any are missing.
-    package static func renew(
-        _ group: VolumeGroup, in view: VolumeView, tries: Int, isRoutine: Bool = false, _ paths: MeshPaths
+    package static func updateCopies(
+        _ group: VolumeGroup, in view: DomainVolumeView, tries: Int, isRoutine: Bool = false,
+        _ paths: MeshPaths
     )
         throws -> HostMessage
     {
@@ -135,17 +136,17 @@ package final class CopySender {
     }
 
     private static func distributeCopies(
-        _ group: VolumeGroup, _ view: VolumeView, _ tries: Int, isRoutine: Bool, _ paths: MeshPaths
+        _ group: VolumeGroup, _ view: DomainVolumeView, _ tries: Int, isRoutine: Bool, _ paths: MeshPaths
     ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
         var failures: [CommandError] = []
-        for host in group.copyCandidates(among: view.hosts) where served.count + 1 < group.copies {
+        for host in group.copyCandidateHosts(in: view.hosts) where served.count + 1 < group.copies {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
                 try CommandError.withHostPrefix(host) {
-                    try current.renew(on: host, holder: view.status(of: host), isRoutine: isRoutine)
+                    try current.updateCopy(on: host, hostStatus: view.status(of: host), isRoutine: isRoutine)
                 }
                 served.append(host)
             } catch { failures.append(error) }
@@ -159,18 +160,18 @@ package final class CopySender {
                 lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
-        dropSurplusCopies(group, besides: served, view, paths)
+        dropSurplusCopies(group, except: served, view, paths)
         return sender.renewalResponse(served)
     }
 
     package static func dropSurplusCopies(
-        _ group: VolumeGroup, besides served: [String], _ view: VolumeView, _ paths: MeshPaths
+        _ group: VolumeGroup, except served: [String], _ view: DomainVolumeView, _ paths: MeshPaths
     ) {
         let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
         // Send no drop request without lineages (version histories), because the receiving host would treat it as a user's
         // explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
-        for host in view.hostsWithStaleCopies(of: group, besides: served) {
+        for host in view.hostsWithStaleCopies(of: group, excluding: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }
             for volume in group.volumes { _ = try? link.request(.drop(volume: volume, lineages: lineages)) }
         }
@@ -187,9 +188,9 @@ package final class CopySender {
     // MARK: Moves
 
     /// Returns the path of the receipt file, which tells a former home host that another host received all its data.
-    package static func receipt(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
+    package static func moveReceiptPath(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
         SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/moved"
     }
 
-    package func receipt(from host: String) -> [UInt8] { content.digest + Array(host.utf8) }
+    package func moveReceipt(from host: String) -> [UInt8] { content.digest + Array(host.utf8) }
 }

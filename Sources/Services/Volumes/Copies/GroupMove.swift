@@ -1,4 +1,4 @@
-// Carries out the steps of a `MoveController`, for `mesh volume move`, a drain and `mesh eject`.
+// Carries out the steps of a `VolumeMoveController`, for `mesh volume move`, a drain and `mesh eject`.
 
 import AgentLogic
 import Glibc
@@ -60,14 +60,14 @@ package struct GroupMove {
                     : "upgrade all hosts, and apply its file again"
             )
         }
-        return group.otherUser(on: home, among: Array(StoredOrders.specs(in: paths).values)).map {
+        return group.foreignWorkloadUsingData(on: home, in: Array(StoredOrders.specs(in: paths).values)).map {
             CommandError(
                 "\(group.title) stays on \(group.home), where \($0.workload) mounts \($0.path)",
                 fix: "stop that workload first")
         }
     }
 
-    private func returnToOrigin(_ link: HostLink) throws {
+    private func returnBindMountsToOrigin(_ link: HostLink) throws {
         try link.send(aside.map(HostMessage.useAside) ?? .returnToOrigin(volume: group.volumes[0]))
         for line in String(
             decoding: try link.receiveBytesResponse(within: HostLink.workSeconds), as: UTF8.self
@@ -82,9 +82,9 @@ package struct GroupMove {
     ///
     /// - Parameter returns: whether bind mounts that originated on the target host replace their original directories there.
     /// - Returns: a description of the outcome, to be printed after the service's name.
-    package func perform(returns: Bool = false) throws -> OutcomeText {
-        let begin: Int = try runSteps(MoveController(group, to: host, returns: returns))
-        try awaitStart()
+    package func perform(returnsToOrigin returns: Bool = false) throws -> OutcomeText {
+        let begin: Int = try runSteps(VolumeMoveController(group, to: host, returns: returns))
+        try waitUntilServicesStart()
         guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
         let away = HumanReadable.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
         let moved: OutcomeText = OutcomeText(
@@ -93,7 +93,7 @@ package struct GroupMove {
         return moved.followed(by: OutcomeText("after \(away) of downtime", json: "was away for \(away)"))
     }
 
-    private func awaitStart() throws {
+    private func waitUntilServicesStart() throws {
         for member in group.members where !member.isStopped {
             if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
                 throw CommandError(
@@ -105,11 +105,11 @@ package struct GroupMove {
         }
     }
 
-    private func sendSnapshot(by source: HostLink, isLast: Bool) throws -> UInt64 {
+    private func sendSnapshot(from source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
             // Omit the workloads in the last pass. By then the home host has processed the group's stop, which shows that its
             // orders are current.
-            let answer = try source.renew(
+            let answer = try source.requestCopyUpdate(
                 group.volumes[0], to: host, isLast: isLast, workloads: isLast ? [] : group.workloads)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
             return time
@@ -122,8 +122,8 @@ package struct GroupMove {
 
     /// Runs the controller's steps to completion. Returns the time at which the group was stopped, from
     /// `MonotonicTime.millisecondsExcludingSuspend`.
-    private func runSteps(_ first: MoveController) throws -> Int {
-        var controller: MoveController = first
+    private func runSteps(_ first: VolumeMoveController) throws -> Int {
+        var controller: VolumeMoveController = first
         let volume: String = group.volumes[0]
         var links: [String: HostLink] = [:]
         func link(_ name: String) throws -> HostLink {
@@ -133,7 +133,7 @@ package struct GroupMove {
             links[name] = link
             return link
         }
-        func ask(_ name: String, _ request: HostMessage) throws {
+        func sendRequest(_ name: String, _ request: HostMessage) throws {
             let link: HostLink = try link(name)
             try CommandError.withHostPrefix(name) { try link.request(request) }
         }
@@ -145,11 +145,11 @@ package struct GroupMove {
             while let step = try nextStep(of: &controller) {
                 switch step {
                 case .prepare:
-                    try ask(host, .prepare(volume: volume))
+                    try sendRequest(host, .prepare(volume: volume))
                     _ = try link(group.home)
                     UserNotices.send(
                         Table.sanitized("mesh: copying the data of \(group.title) to \(host)") + "\n")
-                case .send(let isLast): sentAt = try sendSnapshot(by: link(group.home), isLast: isLast)
+                case .send(let isLast): sentAt = try sendSnapshot(from: link(group.home), isLast: isLast)
                 case .stop(let current):
                     // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
@@ -157,26 +157,26 @@ package struct GroupMove {
                     // Exclude services that are already paused, because `mesh eject` moves services that it has paused itself.
                     let stop = try ServicePause(
                         of: current.members.map(\.spec.workload), hosts, includesPaused: false)
-                    try ask(group.home, .hold(volume: volume, orders: stop.resumptionOrders))
+                    try sendRequest(group.home, .hold(volume: volume, orders: stop.resumptionOrders))
                     pause = stop
-                    try stop.begin()
+                    try stop.pauseServices()
                 case .wait: break
-                case .adopt: try ask(host, .adopt(volume: volume, time: sentAt))
-                case .returnToOrigin: try returnToOrigin(link(host))
+                case .adopt: try sendRequest(host, .adopt(volume: volume, time: sentAt))
+                case .returnToOrigin: try returnBindMountsToOrigin(link(host))
                 case .resume: try pause?.resume()
                 case .rehome(let current): try current.setHomeHost(host, hosts)
                 }
             }
         } catch {
             if controller.resumesAfterFailure { pause?.resumeAfterFailure() }
-            throw (error as? MoveController.Failure).map(commandError) ?? error
+            throw (error as? VolumeMoveController.Failure).map(commandError) ?? error
         }
         return stoppedAt
     }
 
     /// Blocks until the controller returns a step other than `.wait`, or nil if the move is complete.
-    private func nextStep(of controller: inout MoveController) throws -> MoveController.Step? {
-        var step: MoveController.Step?
+    private func nextStep(of controller: inout VolumeMoveController) throws -> VolumeMoveController.Step? {
+        var step: VolumeMoveController.Step?
         try hosts.runner.wait(deadline: nil, recheckMilliseconds: 1_000) {
             let groups: [VolumeGroup] = try hosts.volumeGroups {
                 !$0.volumes.isEmpty && $0.workload.namespace == group.namespace
@@ -188,7 +188,7 @@ package struct GroupMove {
         return step
     }
 
-    private func commandError(of failure: MoveController.Failure) -> CommandError {
+    private func commandError(of failure: VolumeMoveController.Failure) -> CommandError {
         switch failure {
         case .changed:
             CommandError(
@@ -205,7 +205,8 @@ package struct GroupMove {
     /// Moves each service with volumes from `host` to the best host that accepts it, for `mesh hosts drain`.
     ///
     /// - Returns: an error message for each service that didn't move, or doesn't run on its new host.
-    static func drain(_ host: String, besides namespaces: Set<String>, _ hosts: DomainHosts) throws
+    static func drain(_ host: String, excludingNamespaces namespaces: Set<String>, _ hosts: DomainHosts)
+        throws
         -> [String]
     {
         var failures: [String] = []

@@ -10,7 +10,7 @@ import Workloads
 
 package enum MovedVolumeCleanup {
     package static func removeOrSetAside(_ group: VolumeGroup, _ paths: MeshPaths) throws {
-        for bind in RelocatedBindMount.all(of: group, paths) {
+        for bind in RelocatedBindMount.locallyOriginatedMounts(of: group, paths) {
             FileListing(of: bind, paths)?.saveIgnoringErrors(for: bind.volume, paths)
         }
         let contained: [String] =
@@ -24,7 +24,9 @@ package enum MovedVolumeCleanup {
                 var local = VolumeController.LocalState()
                 local.records = VolumeRecords(paths: paths).all
                 local.lineages[title] = lineages.record(of: title)
-                guard VolumeController.formerVolumes(of: group, local).contains(title) else { return }
+                guard VolumeController.volumesFromEarlierEpoch(of: group, local).contains(title) else {
+                    return
+                }
                 let volume = ManagedVolume(title, in: paths)
                 try volume.requireNoMounts()
                 guard contained.contains(title),
@@ -45,8 +47,9 @@ package enum MovedVolumeCleanup {
     /// Sets aside restored volumes that the service didn't end up using, unless another restore has replaced them meanwhile.
     ///
     /// - Parameter restored: the lineage id of each restored volume.
-    package static func setAside(restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths) throws
-    {
+    package static func setAsideUnusedRestores(
+        restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths
+    ) throws {
         // Require a response from the home host itself, because a newly started runner assumes that a lost host is alive.
         guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
@@ -71,13 +74,13 @@ package enum MovedVolumeCleanup {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
         guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
             let there = try lineagesAtHome(of: group, paths),
-            let before = try? SnapshotStore.index(directory + "/index"),
+            let before = try? SnapshotStore.readIndex(at: directory + "/index"),
             let sender = try? CopySender(ofFormer: group, paths), !sender.isDraft,
-            let after = try? SnapshotStore.index(sender.snapshot.store.directory + "/index")
+            let after = try? SnapshotStore.readIndex(at: sender.snapshot.store.directory + "/index")
         else { return [] }
         return sent.lineages.filter { volume, lineage in
             let name = Array(ManagedVolume(volume, in: paths).name.utf8)
-            return CopyRules.mayDelete([volume: lineage], beside: there)
+            return CopyRules.mayDelete([volume: lineage], givenRemote: there)
                 && before.subset(volumes: [name]) == after.subset(volumes: [name])
         }.map(\.key)
     }
@@ -85,8 +88,8 @@ package enum MovedVolumeCleanup {
     /// Returns whether the volumes are unchanged since a move sent them, and the new home host's data descends from them. Descent
     /// isn't checked if that host runs a release without lineages.
     private static func isFullyTransferred(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
-        guard let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024),
-            receipt == (try? CopySender(ofFormer: group, paths))?.receipt(from: group.home)
+        guard let receipt = try? FileContent.read(CopySender.moveReceiptPath(group, paths), atMost: 1_024),
+            receipt == (try? CopySender(ofFormer: group, paths))?.moveReceipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
         let own: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
@@ -95,7 +98,7 @@ package enum MovedVolumeCleanup {
         let isKnown: Bool = group.dataVolumes.allSatisfy {
             own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
-        return isKnown && CopyRules.mayDelete(own, beside: there)
+        return isKnown && CopyRules.mayDelete(own, givenRemote: there)
     }
 
     /// Queries the home host for its volumes' lineages. Returns nil if that host isn't listed, or runs an earlier release without
@@ -112,7 +115,7 @@ package enum MovedVolumeCleanup {
             })
         else { return nil }
         return try CommandError.withHostPrefix(group.home) {
-            try HostInventory.lineages(on: group.home, paths)
+            try HostVolumeInventory.lineages(on: group.home, paths)
         }
     }
 }

@@ -9,13 +9,15 @@ struct SentSnapshot {
     let digest: [UInt8]
     let lineages: [String: VolumeLineage]
 
-    private static func file(for host: String, in directory: String) -> String { "\(directory)/sent-\(host)" }
+    private static func filePath(for host: String, in directory: String) -> String {
+        "\(directory)/sent-\(host)"
+    }
 
     /// Saves this snapshot's digest and lineages. Errors are ignored, because a lost or outdated file only causes more volumes to
     /// be set aside.
     func store(for host: String, in store: SnapshotStore) {
         try? FileBytes.replace(
-            SentSnapshot.file(for: host, in: store.directory),
+            SentSnapshot.filePath(for: host, in: store.directory),
             with: CBOR.array([.bytes(digest), lineages.item]).encoded(), isDurable: false)
     }
 }
@@ -23,7 +25,7 @@ struct SentSnapshot {
 extension SentSnapshot {
     /// Returns nil unless the snapshot in `directory` is the one that `host` acknowledged.
     init?(to host: String, in directory: String) {
-        guard let bytes = FileBytes.read(SentSnapshot.file(for: host, in: directory)),
+        guard let bytes = FileBytes.read(SentSnapshot.filePath(for: host, in: directory)),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)), let digest = try? fields.bytes(0),
             let lineages = try? [String: VolumeLineage](fields, 1),
             FileBytes.read(directory + "/index", limit: 256 << 20).map({ BLAKE2b.hash($0) }) == digest

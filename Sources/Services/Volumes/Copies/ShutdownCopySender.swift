@@ -22,13 +22,15 @@ package enum ShutdownCopySender {
         }
         // Copy the groups in parallel, so that a large volume doesn't use up the time available for the other volumes.
         let children: [pid_t?] = groups.map { group in
-            ChildProcess.fork(parentDeathSignal: SIGKILL) { renew(group, view, paths) ? 0 : 1 }
+            ChildProcess.fork(parentDeathSignal: SIGKILL) { sendFinalCopies(group, view, paths) ? 0 : 1 }
         }
         let statuses: [Int32?] = children.map { $0.map { ChildProcess.wait(for: $0) } }
         exit(statuses.allSatisfy { $0 == 0 } ? 0 : 1)
     }
 
-    private static func renew(_ group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) -> Bool {
+    private static func sendFinalCopies(_ group: VolumeGroup, _ view: DomainVolumeView, _ paths: MeshPaths)
+        -> Bool
+    {
         // Include every reachable host that has a copy. A host that is also shutting down gets no new copies, but still accepts
         // updates.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
@@ -36,7 +38,7 @@ package enum ShutdownCopySender {
         }.map(\.host)
         // If a host with a copy fails, for example because its disk is full, send a copy to the next candidate instead.
         let targets: [String] =
-            holders + group.copyCandidates(among: view.hosts).filter { !holders.contains($0) }
+            holders + group.copyCandidateHosts(in: view.hosts).filter { !holders.contains($0) }
         let wanted: Int = max(1, holders.count)
         var sender: CopySender?
         var served: Int = 0

@@ -32,7 +32,7 @@ package enum StandbyImages {
         }
     }
 
-    package static func fetch(_ selection: Selection = .all, for spec: WorkloadSpec, _ paths: MeshPaths)
+    package static func fetchImages(_ selection: Selection = .all, for spec: WorkloadSpec, _ paths: MeshPaths)
         throws
     {
         for name in missingImages(for: spec, paths)
@@ -40,7 +40,7 @@ package enum StandbyImages {
             let store = ImageStore(paths: paths)
             do throws(CommandError) {
                 _ = try store.fetchFromAnySource(ImageSource(of: name), as: name, ordered: spec.images)
-                try store.removeUnusedData()
+                try store.removeUnusedImageData()
             } catch {
                 throw CommandError(
                     "cannot fetch the image \(name.shortName): \(error.what)",
@@ -50,7 +50,9 @@ package enum StandbyImages {
     }
 
     /// Fetches the images of all workloads of these namespaces that this host may run.
-    package static func fetch(_ selection: Selection = .all, of namespaces: Set<String>, _ paths: MeshPaths)
+    package static func fetchImages(
+        _ selection: Selection = .all, ofNamespaces namespaces: Set<String>, _ paths: MeshPaths
+    )
         throws
     {
         guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
@@ -60,7 +62,7 @@ package enum StandbyImages {
         for work in try hosts.placedWorkloads().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
             guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
-            do { try fetch(selection, for: spec, paths) } catch { failure = error }
+            do { try fetchImages(selection, for: spec, paths) } catch { failure = error }
         }
         if let failure { throw failure }
     }

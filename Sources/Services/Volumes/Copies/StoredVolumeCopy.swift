@@ -74,7 +74,7 @@ package struct StoredVolumeCopy {
     /// name an old version, which is harmless because no content changes.
     package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
-        guard let held = record, CopyRules.isSame(offered, as: held),
+        guard let held = record, CopyRules.isSameVersion(offered, as: held),
             VolumeRecords(paths: paths).copyRecords(containing: volumes).count == 1,
             matchesDigest(digest), try checkFileOwners() == nil
         else { return false }
@@ -87,7 +87,7 @@ package struct StoredVolumeCopy {
     }
 
     func commitRecord(_ record: VolumeRecord) throws {
-        try StoredPostgresLog(of: volumes, paths).rebase(after: record, in: store.directory)
+        try StoredPostgresLog(of: volumes, paths).rebase(ontoSnapshot: record, in: store.directory)
         unlink(offerFile)
     }
 
@@ -106,7 +106,7 @@ package struct StoredVolumeCopy {
     }
 
     /// Returns whether a transfer is being committed, or was interrupted during its commit. Opening the copy completes it.
-    package static func isUnfinished(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
+    package static func hasUnfinishedTransfer(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
         FileStatus(SnapshotStore.directory(.copy, of: record.volumes, in: paths) + offerName) != nil
     }
 
@@ -118,8 +118,8 @@ package struct StoredVolumeCopy {
     ///   - wanted: the copy's volumes that are needed.
     ///   - departed: the volumes to split off into a separate copy. All remaining volumes are set aside.
     ///   - takeover: the note for each volume's record, if the copy replaces a lost home host.
-    package func adopt(
-        _ record: VolumeRecord, only wanted: [String], keeping departed: [String] = [],
+    package func adoptAsLiveVolumes(
+        _ record: VolumeRecord, only wanted: [String], splittingOff departed: [String] = [],
         takeover: VolumeRecord.TakeoverRecord? = nil
     ) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
@@ -130,13 +130,13 @@ package struct StoredVolumeCopy {
         }
         for volume in kept { try volume.requireNoMounts() }
         // Ignore a failed split, because the services must start even if the disk has no space for the new copy's index.
-        let isSplit: Bool = !departed.isEmpty && (try? split(departed, from: record)) != nil
+        let isSplit: Bool = !departed.isEmpty && (try? splitOffVolumes(departed, from: record)) != nil
         let needed: [String] = wanted + (isSplit ? departed : [])
-        try unpack(record, keepsOnePoint: true) { tree in
-            try setAside(volumes.filter { !needed.contains($0) }, in: tree, of: record.source)
+        try unpack(record, requiresSinglePointInTime: true) { tree in
+            try setAsideVolumes(volumes.filter { !needed.contains($0) }, in: tree, writtenBy: record.source)
             for volume in kept {
-                try volume.replace(
-                    by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
+                try volume.replaceContent(
+                    with: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
             }
             // Write the volumes' records before the copy's record is removed. A request that is repeated after a crash then finds
             // at least one of the two.
@@ -152,32 +152,32 @@ package struct StoredVolumeCopy {
     ///
     /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
     package func removeOrSetAside(
-        after lineages: [String: VolumeLineage], of home: String, keeping departed: [String]
+        homeLineages lineages: [String: VolumeLineage], home: String, splittingOff departed: [String]
     ) throws {
         guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(
-            record, after: lineages, among: VolumeRecords(paths: paths).copyRecords(containing: volumes)
+            record, after: lineages, localCopies: VolumeRecords(paths: paths).copyRecords(containing: volumes)
         ) {
-            try HostInventory.lineages(on: home, paths)
+            try HostVolumeInventory.lineages(on: home, paths)
         }
         // If the home host didn't respond, leave the copy until the next round.
         guard let mayDelete else { return }
         guard mayDelete else { return try setAside(record) }
-        if !departed.isEmpty { try split(departed, from: record) }
+        if !departed.isEmpty { try splitOffVolumes(departed, from: record) }
         try remove(record)
     }
 
     /// Creates a separate copy of some volumes. It is hard-linked to this copy's files, so this copy must be removed next.
-    private func split(_ titles: [String], from record: VolumeRecord) throws {
+    private func splitOffVolumes(_ titles: [String], from record: VolumeRecord) throws {
         try receiver.replayJournal()
         let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
-        let index: SnapshotIndex = try SnapshotStore.index(indexFile).subset(volumes: names)
+        let index: SnapshotIndex = try SnapshotStore.readIndex(at: indexFile).subset(volumes: names)
         let target = try SnapshotStore(.copy, of: titles, in: paths)
         target.remove()
         try target.createDirectories()
         for (id, node) in index.nodes where node.isFile {
-            let file: String = SnapshotStore.file(id, in: target.directory)
-            guard link(SnapshotStore.file(id, in: store.directory), file) == 0 else {
+            let file: String = SnapshotStore.contentFilePath(ofNode: id, in: target.directory)
+            guard link(SnapshotStore.contentFilePath(ofNode: id, in: store.directory), file) == 0 else {
                 throw DiskSpace.writeError(file)
             }
         }
@@ -192,8 +192,8 @@ package struct StoredVolumeCopy {
 
     /// Unpacks the copy into set-aside volumes, to preserve writes that its home host lacks.
     package func setAside(_ record: VolumeRecord) throws {
-        try unpack(record, keepsOnePoint: false) { tree in
-            try setAside(volumes, in: tree, of: record.source)
+        try unpack(record, requiresSinglePointInTime: false) { tree in
+            try setAsideVolumes(volumes, in: tree, writtenBy: record.source)
         }
         AgentLog.write(
             "setting aside the copy of \(volumes.joined(separator: ", ")): "
@@ -201,10 +201,11 @@ package struct StoredVolumeCopy {
         )
     }
 
-    private func setAside(_ titles: [String], in tree: String, of source: String) throws {
+    private func setAsideVolumes(_ titles: [String], in tree: String, writtenBy source: String) throws {
         for volume in titles.map({ ManagedVolume($0, in: paths) })
         where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
-            try volume.move("\(tree)/\(volume.name)", to: volume.setAsidePath(of: source, paths), paths)
+            try volume.moveContent(
+                "\(tree)/\(volume.name)", to: volume.unusedSetAsidePath(writtenBy: source, paths), paths)
         }
     }
 
@@ -213,7 +214,9 @@ package struct StoredVolumeCopy {
     /// - Parameters:
     ///   - keepsOnePoint: whether services will start on the volumes, which must then be from a single point in time.
     ///   - take: receives the directory that contains each volume under its name.
-    private func unpack(_ record: VolumeRecord, keepsOnePoint: Bool, _ take: (String) throws -> Void) throws {
+    private func unpack(
+        _ record: VolumeRecord, requiresSinglePointInTime keepsOnePoint: Bool, _ take: (String) throws -> Void
+    ) throws {
         try receiver.replayJournal()
         // Rename the store first, because the new volumes will share the store's files, and later updates must not touch those.
         // An interrupted attempt may have renamed the store already.
@@ -227,14 +230,14 @@ package struct StoredVolumeCopy {
         if record.hasSeveralParts, keepsOnePoint {
             // Only log a failure, because the services must start even if the disk has no space for a second version of the database.
             do {
-                try StoredPostgresLog(of: volumes, paths).setAside(
-                    besides: taken.directory, of: record.source)
+                try StoredPostgresLog(of: volumes, paths).setAsideLaterWrites(
+                    snapshotDirectory: taken.directory, sourceHost: record.source)
             } catch {
                 AgentLog.write(
                     "cannot save the database writes newer than the snapshot: \(CommandError(error))")
             }
         } else {
-            try StoredPostgresLog(of: volumes, paths).merge(into: taken.directory)
+            try StoredPostgresLog(of: volumes, paths).merge(intoSnapshotAt: taken.directory)
         }
         try take(try SnapshotUnpacking.unpack(taken.directory))
         VolumeRecords(paths: paths).remove(record)
@@ -250,7 +253,7 @@ package struct StoredVolumeCopy {
 
     /// Returns the directories left by interrupted initial copies, moves and adoptions that haven't been modified for an hour.
     package static func abandonedDirectories(
-        besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
+        excluding copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
     )
         -> [String]
     {

@@ -42,7 +42,7 @@ package struct BindEdits {
         (isCheckout, isFirst) = (own == nil, found == nil)
         let record: FileListing = found ?? FileListing(directory: bind.directory, usedAt: 0, entries: [:])
         guard let known = record.entries,
-            let entries = FileState.all(in: bind.directory, known: known, isCheckout: isCheckout)
+            let entries = FileState.scanTree(in: bind.directory, known: known, isCheckout: isCheckout)
         else {
             isTooLarge = true
             return
@@ -57,15 +57,15 @@ package struct BindEdits {
     /// Reports the pending edits and conflicts, without changing anything locally or on the home host.
     ///
     /// - Parameter chosen: files to treat as edited even if the user hasn't changed them.
-    package func preview(with chosen: [String] = []) -> RelocatedBindMount.Edits {
+    package func preview(including chosen: [String] = []) -> RelocatedBindMount.Edits {
         var result = RelocatedBindMount.Edits()
         result.isTooLarge = isTooLarge
         guard let listing else { return result }
         var edits = FileEdits(from: listing, to: current)
         (result.isFirst, result.isCleared) = (isFirst, edits.isCleared)
         do {
-            (result.reverted, result.differing) = try compare(addingTo: &edits, chosen: chosen)
-            let review: EditReview = try review(&edits)
+            (result.reverted, result.differing) = try compareUneditedFiles(addingTo: &edits, chosen: chosen)
+            let review: EditReview = try reviewOnHomeHost(&edits)
             (result.conflicts, result.databases) = (review.conflicts, review.databases)
             result.openFiles = review.openFiles
             if !review.isBlocked { try checkSizeLimit(edits) }
@@ -80,17 +80,17 @@ package struct BindEdits {
             return
         }
         let all: [FileEdits.Edit] = edits.edits
-        try throwIfBlocked(try review(&edits))
-        try write(edits)
+        try throwIfBlocked(try reviewOnHomeHost(&edits))
+        try deliverReviewedEdits(edits)
         try updateListing(all)
     }
 
     /// Delivers the edits, and resolves each conflict in favor of the user's file. Edits to database files stay pending.
-    package func overwrite(with chosen: [String] = []) throws {
+    package func deliverOverwritingConflicts(including chosen: [String] = []) throws {
         guard let listing, case var edits = FileEdits(from: listing, to: current) else { return }
-        _ = try compare(addingTo: &edits, chosen: chosen)
+        _ = try compareUneditedFiles(addingTo: &edits, chosen: chosen)
         let all: [FileEdits.Edit] = edits.edits
-        let found: EditReview = try review(&edits)
+        let found: EditReview = try reviewOnHomeHost(&edits)
         guard found.isComplete else { throw outdatedHomeHostError }
         if !found.openFiles.isEmpty { try throwIfBlocked(found) }
         let (conflicts, databases) = (Set(found.conflicts), Set(found.databases))
@@ -99,18 +99,18 @@ package struct BindEdits {
                 ? FileEdits.Edit(path: $0.path, before: nil, after: $0.after, isKnown: false) : $0
         }
         edits.usedAt = .max
-        try write(edits)
+        try deliverReviewedEdits(edits)
         try updateListing(all.filter { !databases.contains($0.path) })
     }
 
     /// Resolves in favor of the service each file whose edit is blocked, or that differs without having been edited.
     ///
     /// - Returns: the paths of these files.
-    package func discardBlocked() throws -> [String] {
+    package func discardBlockedEdits() throws -> [String] {
         guard let listing, case var edits = FileEdits(from: listing, to: current) else { return [] }
-        let differing: [String] = try compare(addingTo: &edits, chosen: []).differing
+        let differing: [String] = try compareUneditedFiles(addingTo: &edits, chosen: []).differing
         let all: [FileEdits.Edit] = edits.edits + FileEdits(comparing: differing, in: current).edits
-        let review: EditReview = try review(&edits)
+        let review: EditReview = try reviewOnHomeHost(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
         // The first resolution creates the listing, so it must also record the files that the home host already has.
         try updateListing(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
@@ -122,7 +122,7 @@ package struct BindEdits {
     /// Compares the unedited files with the home host's, and adds the reverted files and the `chosen` files to `edits`.
     ///
     /// - Returns: the reverted files, and the other files that differ. Outdated database files are in neither list.
-    private func compare(addingTo edits: inout FileEdits, chosen: [String]) throws -> (
+    private func compareUneditedFiles(addingTo edits: inout FileEdits, chosen: [String]) throws -> (
         reverted: [String], differing: [String]
     ) {
         guard let listing, !edits.isCleared else { return ([], []) }
@@ -141,7 +141,7 @@ package struct BindEdits {
         return (reverted, differing.filter { !added.contains($0) && current[$0] != nil })
     }
 
-    private func write(_ reviewed: FileEdits) throws {
+    private func deliverReviewedEdits(_ reviewed: FileEdits) throws {
         guard case var edits = reviewed, !edits.edits.isEmpty else { return }
         try checkSizeLimit(edits)
         try addContent(to: &edits)
@@ -151,13 +151,13 @@ package struct BindEdits {
 
     /// Sends the edits to the home host as a dry run. If the directory has no listing yet, drops the edits that the home host
     /// already has.
-    private func review(_ edits: inout FileEdits) throws -> EditReview {
+    private func reviewOnHomeHost(_ edits: inout FileEdits) throws -> EditReview {
         guard !edits.edits.isEmpty else { return EditReview() }
         var review: EditReview = try send(edits)
         if !review.isComplete {
             guard !isFirst, let root = FileLocation(root: bind.directory) else { throw outdatedHomeHostError }
-            var databases = DatabaseFiles(in: root)
-            review.databases = edits.edits.map(\.path).filter { databases.contains($0) }
+            var databases = DatabaseFileDetector(in: root)
+            review.databases = edits.edits.map(\.path).filter { databases.belongsToDatabase($0) }
         }
         guard isFirst else { return review }
         let unchanged = Set(review.unchanged)
@@ -180,7 +180,7 @@ package struct BindEdits {
         guard review.isBlocked else { return }
         throw CommandError(
             "cannot apply your edits: \(bind.workload) is using or has changed "
-                + bind.paths(of: review.databases + review.openFiles + review.conflicts),
+                + bind.abbreviatedPathList(of: review.databases + review.openFiles + review.conflicts),
             fix: "see mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))")
     }
 
@@ -198,11 +198,11 @@ package struct BindEdits {
         for (index, edit) in edits.edits.enumerated() {
             guard let after = edit.after else { continue }
             guard let place = root?.descendant(edit.path),
-                let content = after.content(place.name, in: place.parent),
+                let content = after.readContent(place.name, in: place.parent),
                 FileState(place.name, in: place.parent, known: after) == after
             else {
                 throw CommandError(
-                    "\(bind.paths(of: [edit.path])) can't be read, or is being changed",
+                    "\(bind.abbreviatedPathList(of: [edit.path])) can't be read, or is being changed",
                     fix: "check it, and try again")
             }
             edits.edits[index].content = content
@@ -230,7 +230,8 @@ package struct BindEdits {
     private func send(_ edits: FileEdits) throws -> EditReview {
         let answer: [UInt8]
         if isOnHomeHost {
-            answer = try EditWriter.run(edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
+            answer = try EditWriter.applyEditsInWorker(
+                edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
             // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
             guard

@@ -28,7 +28,7 @@ package struct EditTarget {
             return
         }
         let parts: [String] = volume.split(separator: "/").map(String.init)
-        let copies: VolumeCopies? = try DomainHosts.connectIfSynced(paths)?.volumeView().copies(
+        let copies: RankedVolumeCopies? = try DomainHosts.connectIfSynced(paths)?.volumeView().copies(
             of: [volume], home: "")
         let owner: String? = copies?.all.first { $0.held == nil }?.host
         guard parts.count == 2, parts[1].hasPrefix("bind-"),
@@ -40,7 +40,7 @@ package struct EditTarget {
         (home, workload, mount) = (owner ?? "", name, nil)
     }
 
-    package func bind(in directory: String) -> RelocatedBindMount {
+    package func bindMount(in directory: String) -> RelocatedBindMount {
         RelocatedBindMount(volume: volume, directory: directory, home: home, workload: workload)
     }
 }

@@ -17,7 +17,8 @@ package struct EditWriter {
     private let mounts: Set<String>
 
     /// Applies the encoded `FileEdits` to `volume` in a worker process, and returns the encoded `EditReview`.
-    package static func run(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths) throws -> [UInt8]
+    package static func applyEditsInWorker(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths)
+        throws -> [UInt8]
     {
         let records = LineageRecords(paths: paths)
         return try records.withLock(volume.qualifiedName) {
@@ -41,17 +42,19 @@ package struct EditWriter {
     }
 
     /// The entry point of the worker process that `SnapshotWorker` starts to apply edits.
-    static func serve(_ directory: String, aside: String) throws {
+    static func runWorker(_ directory: String, setAsideDirectory aside: String) throws {
         let stream = FramedStream(descriptor: STDIN_FILENO)
         let answer: HostMessage
         do {
             let edits = try FileEdits(canonical: stream.receive(atMost: HostMessage.bytesMaximum))
-            answer = .bytes(try apply(edits, to: directory, aside: aside).encoded())
+            answer = .bytes(try apply(edits, to: directory, setAsideDirectory: aside).encoded())
         } catch { answer = .refused(what: CommandError(error).what, fix: CommandError(error).fix) }
         try stream.send(answer.encoded())
     }
 
-    static func apply(_ edits: FileEdits, to directory: String, aside: String) throws -> EditReview {
+    static func apply(_ edits: FileEdits, to directory: String, setAsideDirectory aside: String) throws
+        -> EditReview
+    {
         guard let root = FileLocation(root: directory) else { throw DiskSpace.writeError(directory) }
         let review: EditReview = review(edits, in: root)
         if !edits.readsReview, let path = (review.databases + review.openFiles).first {
@@ -65,7 +68,7 @@ package struct EditWriter {
     }
 
     private static func review(_ edits: FileEdits, in root: FileLocation) -> EditReview {
-        var (review, databases) = (EditReview(), DatabaseFiles(in: root))
+        var (review, databases) = (EditReview(), DatabaseFileDetector(in: root))
         let new = Set(edits.edits.filter { $0.after?.kind == .directory }.map(\.path))
         let removed = Set(edits.edits.filter { $0.after == nil }.map(\.path))
         for edit in edits.edits {
@@ -73,7 +76,7 @@ package struct EditWriter {
                 // The path doesn't resolve, as when the service has removed or replaced one of the file's parent directories.
                 let parent = String(edit.path[..<(edit.path.lastIndex(of: "/") ?? edit.path.startIndex)])
                 guard edit.after != nil else { continue }
-                if databases.contains(edit.path) {
+                if databases.belongsToDatabase(edit.path) {
                     review.databases.append(edit.path)
                 } else if !new.contains(parent) {
                     review.conflicts.append(edit.path)
@@ -81,16 +84,16 @@ package struct EditWriter {
                 continue
             }
             let current: FileState? = edit.currentState(at: place)
-            if current.map({ edit.after?.hasContent(of: $0) == true }) ?? (edit.after == nil) {
+            if current.map({ edit.after?.hasSameContent(as: $0) == true }) ?? (edit.after == nil) {
                 review.unchanged.append(edit.path)
-            } else if databases.contains(edit.path) {
+            } else if databases.belongsToDatabase(edit.path) {
                 review.databases.append(edit.path)
             } else if isInUse(edit, current, at: place, edits.filesInUse) {
                 review.openFiles.append(edit.path)
                 review.times[edit.path] = current?.modified
             } else if edits.isConflict(edit, with: current)
                 || edit.after != nil && current?.kind == .directory
-                    && hasEntries(place, at: edit.path, besides: removed)
+                    && hasEntries(place, at: edit.path, excluding: removed)
             {
                 review.conflicts.append(edit.path)
                 review.times[edit.path] = current?.modified
@@ -111,7 +114,7 @@ package struct EditWriter {
     }
 
     /// Returns whether the directory still has entries after the `removed` paths are deleted, so that a file can't replace it.
-    private static func hasEntries(_ place: FileLocation, at path: String, besides removed: Set<String>)
+    private static func hasEntries(_ place: FileLocation, at path: String, excluding removed: Set<String>)
         -> Bool
     {
         guard let directory = place.parent.openChild(place.name),
@@ -121,7 +124,7 @@ package struct EditWriter {
             let inner: String = "\(path)/\(name)"
             return !removed.contains(inner)
                 || FileState(name, in: directory, hashes: false)?.kind == .directory
-                    && place.descendant(name).map { hasEntries($0, at: inner, besides: removed) } != false
+                    && place.descendant(name).map { hasEntries($0, at: inner, excluding: removed) } != false
         }
     }
 
@@ -148,9 +151,10 @@ package struct EditWriter {
         if let after = edit.after {
             if after.kind == .directory {
                 if current?.kind != .directory { try check(mkdirat(parent, name, 0o700)) }
-            } else if current?.hasContent(of: after) != true {
+            } else if current?.hasSameContent(as: after) != true {
                 if let current, current.kind == after.kind { try setAside(edit.path, place, current) }
-                try replace(place, with: edit.content, after, isMounted: mounts.contains(edit.path), check)
+                try replaceFile(
+                    place, with: edit.content, after, isMounted: mounts.contains(edit.path), check)
             }
             if after.kind != .link, let file = place.parent.openChild(name) {
                 try check(fchmod(file.descriptor, after.permissions))
@@ -163,7 +167,7 @@ package struct EditWriter {
     /// Writes a file or symbolic link, normally through a temporary file.
     ///
     /// - Parameter isMounted: whether the file is a mount point, and so is overwritten in place.
-    private func replace(
+    private func replaceFile(
         _ place: FileLocation, with content: [UInt8], _ state: FileState, isMounted: Bool,
         _ check: (Int32) throws -> Void
     ) throws {
@@ -229,7 +233,7 @@ package struct EditWriter {
 
     private func copy(_ place: FileLocation, _ state: FileState, to target: String) throws {
         if state.kind == .link {
-            guard let content = state.content(place.name, in: place.parent),
+            guard let content = state.readContent(place.name, in: place.parent),
                 symlink(content.nulTerminated, target) == 0
             else { throw DiskSpace.writeError(target) }
             return

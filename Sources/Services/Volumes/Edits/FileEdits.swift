@@ -42,7 +42,8 @@ struct FileEdits: Equatable {
         for (path, state) in current.sorted(by: { $0.key < $1.key }) {
             if listing.edited.contains(path) {
                 edits.append(Edit(path: path, before: nil, after: state, isKnown: false))
-            } else if former[path].map({ $0.hasContent(of: state) && $0.permissions == state.permissions })
+            } else if former[path].map({ $0.hasSameContent(as: state) && $0.permissions == state.permissions }
+            )
                 != true
             {
                 edits.append(Edit(path: path, before: former[path], after: state))
@@ -58,7 +59,7 @@ struct FileEdits: Equatable {
     /// Returns whether the service has also changed the edited file, and in a different way.
     func isConflict(_ edit: Edit, with current: FileState?) -> Bool {
         guard let current else { return edit.before != nil && edit.after != nil }
-        if [edit.before, edit.after].contains(where: { $0?.hasContent(of: current) == true }) {
+        if [edit.before, edit.after].contains(where: { $0?.hasSameContent(as: current) == true }) {
             return false
         }
         return edit.isKnown || current.modified > usedAt

@@ -29,15 +29,17 @@ struct FileListing: Equatable {
     /// The files for which the user has chosen the service's version. They aren't compared until their next delivery.
     var discarded: Set<String> = []
 
-    private static func file(for volume: String, _ paths: MeshPaths) -> String {
+    private static func listingPath(for volume: String, _ paths: MeshPaths) -> String {
         "\(paths.originsDirectory)/\(volume)"
     }
 
     /// Returns the path of the listing for a checkout, which is a directory that never held the volume's data. The listing is a
     /// hidden file next to the original directory's listing.
-    private static func file(for volume: String, checkout directory: String, _ paths: MeshPaths) -> String {
+    private static func listingPath(for volume: String, checkout directory: String, _ paths: MeshPaths)
+        -> String
+    {
         let hash: String = BLAKE2b.hash(Array("\(volume):\(directory)".utf8), count: 16).hex
-        return "\(FilePath.directory(of: file(for: volume, paths)))/\(checkoutPrefix)\(hash)"
+        return "\(FilePath.directory(of: listingPath(for: volume, paths)))/\(checkoutPrefix)\(hash)"
     }
 
     private static func read(_ file: String) -> FileListing? {
@@ -45,25 +47,27 @@ struct FileListing: Equatable {
     }
 
     static func stored(for volume: String, _ paths: MeshPaths) -> FileListing? {
-        read(file(for: volume, paths))
+        read(listingPath(for: volume, paths))
     }
 
     static func stored(ofCheckout bind: RelocatedBindMount, _ paths: MeshPaths) -> FileListing? {
-        read(file(for: bind.volume, checkout: bind.directory, paths))
+        read(listingPath(for: bind.volume, checkout: bind.directory, paths))
     }
 
     /// Returns the stored listings of all volumes, with the volumes' names.
     static func all(_ paths: MeshPaths) -> [(volume: String, listing: FileListing)] {
         FileBytes.entryNames(inDirectory: paths.originsDirectory).flatMap { namespace in
-            FileBytes.entryNames(inDirectory: file(for: namespace, paths)).filter { !$0.hasPrefix(".") }.map {
+            FileBytes.entryNames(inDirectory: listingPath(for: namespace, paths)).filter {
+                !$0.hasPrefix(".")
+            }.map {
                 "\(namespace)/\($0)"
             }
         }.compactMap { volume in stored(for: volume, paths).map { (volume, $0) } }
     }
 
     static func remove(for volume: String, _ paths: MeshPaths) {
-        if unlink(file(for: volume, paths)) == 0 {
-            _ = DurableFileOperations.syncDirectoryEntry(file(for: volume, paths))
+        if unlink(listingPath(for: volume, paths)) == 0 {
+            _ = DurableFileOperations.syncDirectoryEntry(listingPath(for: volume, paths))
         }
     }
 
@@ -75,7 +79,8 @@ struct FileListing: Equatable {
     func write(for volume: String, isCheckout: Bool, _ paths: MeshPaths) throws {
         let file: String =
             isCheckout
-            ? FileListing.file(for: volume, checkout: directory, paths) : FileListing.file(for: volume, paths)
+            ? FileListing.listingPath(for: volume, checkout: directory, paths)
+            : FileListing.listingPath(for: volume, paths)
         let parent: String = FilePath.directory(of: file)
         try PrivateDirectory.make(parent, in: paths)
         // Delete the listings of checkouts that no longer exist, because deployment tools create a checkout per release and
@@ -121,21 +126,21 @@ extension FileListing {
             directory = bind.directory
             return
         }
-        guard let (usedAt, leftAt) = FileListing.lastUse(of: bind, paths) else { return nil }
+        guard let (usedAt, leftAt) = FileListing.lastUseTimeBounds(of: bind, paths) else { return nil }
         self.init(
             directory: bind.directory, markerID: id, usedAt: usedAt,
-            entries: FileState.all(in: bind.directory, known: [:]))
+            entries: FileState.scanTree(in: bind.directory, known: [:]))
         edited = Set(
             (entries ?? [:]).filter { $0.value.kind != .directory && $0.value.modified > leftAt }.keys)
     }
 
     /// Returns bounds on the time when a program last wrote to the directory, or nil if that time is unknown. Mistaking such a
     /// write for a user's edit would damage the data.
-    private static func lastUse(of bind: RelocatedBindMount, _ paths: MeshPaths) -> (
+    private static func lastUseTimeBounds(of bind: RelocatedBindMount, _ paths: MeshPaths) -> (
         earliest: Int, latest: Int
     )? {
         let second: Int = 1_000_000_000
-        func nanoseconds(_ path: String) -> Int? {
+        func changeTimeNanoseconds(_ path: String) -> Int? {
             var status = stat()
             return lstat(path, &status) == 0 ? status.st_ctim.tv_sec * second + status.st_ctim.tv_nsec : nil
         }
@@ -144,7 +149,7 @@ extension FileListing {
             let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
                 $0.qualifiedName.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
             }
-            return links.compactMap { nanoseconds($0.directory) }.max().map { ($0, $0) }
+            return links.compactMap { changeTimeNanoseconds($0.directory) }.max().map { ($0, $0) }
         }
         guard VolumeWriters(of: [bind.volume], in: paths).launches.isEmpty,
             let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
@@ -160,19 +165,19 @@ extension RelocatedBindMount {
     /// Saves a listing of each user directory that holds the group's data. Call this during a move, after the group's programs
     /// have exited.
     package static func saveListingsForMove(of group: VolumeGroup, _ paths: MeshPaths) {
-        for bind in all(of: group, paths)
+        for bind in locallyOriginatedMounts(of: group, paths)
         where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {
             FileListing.remove(for: bind.volume, paths)
             FileListing(
                 directory: bind.directory, markerID: MarkerAttribute.marker(of: bind.directory)?.id,
                 usedAt: 0,
-                entries: FileState.all(in: bind.directory, known: [:])
+                entries: FileState.scanTree(in: bind.directory, known: [:])
             ).saveIgnoringErrors(for: bind.volume, paths)
         }
     }
 
     /// Returns the group's bind mounts that originated on this host.
-    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RelocatedBindMount] {
+    static func locallyOriginatedMounts(of group: VolumeGroup, _ paths: MeshPaths) -> [RelocatedBindMount] {
         let own: String? = ImageServerWorkload.localHostName(paths)
         var binds: [String: RelocatedBindMount] = [:]
         for spec in group.members.map(\.spec) {
@@ -188,10 +193,10 @@ extension RelocatedBindMount {
     }
 }
 
-extension DirectoryMark {
+extension FormerVolumeEvidence {
     /// Returns the volume markers of `path` and of its parent directories.
-    package static func all(of path: String, _ paths: MeshPaths) -> [DirectoryMark] {
-        var marks: [DirectoryMark] = []
+    package static func marksAlongPath(of path: String, _ paths: MeshPaths) -> [FormerVolumeEvidence] {
+        var marks: [FormerVolumeEvidence] = []
         var directory: String = FilePath.resolvingSymlinks(path)
         var listings: [(volume: String, listing: FileListing)]?
         while directory.count > 1 {
@@ -205,7 +210,7 @@ extension DirectoryMark {
                     ? FilePath.resolvingSymlinks(listing.directory) == directory
                     : listing.markerID == marker?.id
             }?.volume
-            marks.append(DirectoryMark(directory: directory, marker: marker, formerVolume: former))
+            marks.append(FormerVolumeEvidence(directory: directory, marker: marker, formerVolume: former))
         }
         return marks
     }

@@ -21,7 +21,7 @@ struct FileState: Equatable {
     /// The content's hash. Empty if the entry wasn't hashed, such as a directory or a large or unreadable file.
     var hash: [UInt8] = []
 
-    func hasContent(of other: FileState) -> Bool {
+    func hasSameContent(as other: FileState) -> Bool {
         guard kind == other.kind, kind != .directory else { return kind == other.kind }
         return hash.isEmpty || other.hash.isEmpty
             ? size == other.size && modified == other.modified : hash == other.hash
@@ -62,15 +62,15 @@ extension FileState {
         self.init(
             kind: kind, permissions: status.st_mode & 0o777, size: status.st_size,
             modified: status.st_mtim.tv_sec &* 1_000_000_000 &+ status.st_mtim.tv_nsec)
-        if let known, hasContent(of: known) {
+        if let known, hasSameContent(as: known) {
             hash = known.hash
         } else if hashes, kind != .directory, size <= limit {
-            hash = content(name, in: parent).map { BLAKE2b.hash($0, count: 16) } ?? []
+            hash = readContent(name, in: parent).map { BLAKE2b.hash($0, count: 16) } ?? []
         }
     }
 
     /// The bytes of a file, or the target of a link.
-    func content(_ name: String, in parent: SnapshotFile) -> [UInt8]? {
+    func readContent(_ name: String, in parent: SnapshotFile) -> [UInt8]? {
         guard kind == .link else {
             return kind == .directory ? [] : try? parent.openChild(name)?.read(size, at: 0)
         }
@@ -83,7 +83,7 @@ extension FileState {
     /// is empty.
     ///
     /// - Parameter isCheckout: whether to hash large files too, because a checkout's modification times differ from the home host's.
-    static func all(in path: String, known: [String: FileState], isCheckout: Bool = false) -> [String:
+    static func scanTree(in path: String, known: [String: FileState], isCheckout: Bool = false) -> [String:
         FileState]?
     {
         var largeBytesLeft: Int = isCheckout ? Limits.editedBytesMaximum : 0
@@ -95,7 +95,7 @@ extension FileState {
         }
         guard top.kind == .directory else { return ["": top] }
         var (entries, hashed): ([String: FileState], Int) = ([:], 0)
-        func visit(_ directory: SnapshotFile?, _ prefix: String) {
+        func scanDirectory(_ directory: SnapshotFile?, _ prefix: String) {
             // Keep the known states for an unreadable directory, so that its files aren't mistaken for edits by the user.
             guard let directory, let names = try? SnapshotScan.names(in: directory.descriptor) else {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
@@ -113,10 +113,10 @@ extension FileState {
                 entries[prefix + name] = state
                 let bytes: Int = state.hash.isEmpty ? 0 : state.size
                 if bytes > hashedBytesMaximum { largeBytesLeft -= bytes } else { hashed += bytes }
-                if state.kind == .directory { visit(directory.openChild(name), prefix + name + "/") }
+                if state.kind == .directory { scanDirectory(directory.openChild(name), prefix + name + "/") }
             }
         }
-        visit(place.parent.openChild(place.name), "")
+        scanDirectory(place.parent.openChild(place.name), "")
         return entries.count > RelocatedBindMount.Edits.filesMaximum ? nil : entries
     }
 }

@@ -30,16 +30,17 @@ extension FilesInUse {
         let top: [Substring] =
             (holder?.root ?? "").split(separator: "/") + directory.dropFirst(depth).split(separator: "/")
         for process in processes {
-            let own: [MountTable.Entry] = MountTable.parse(FilesInUse.read("mountinfo", of: process)).filter {
-                devices.contains($0.device)
-            }
+            let own: [MountTable.Entry] = MountTable.parse(FilesInUse.readProcFile("mountinfo", of: process))
+                .filter {
+                    devices.contains($0.device)
+                }
             for source in own.map({ $0.root.split(separator: "/") }) where source.starts(with: top) {
                 mounts.insert(source.dropFirst(top.count).joined(separator: "/"))
             }
             let written = OpenFiles.inodesOpenForWriting(
                 by: [process], onMounts: Set(own.compactMap { UInt64($0.id) }))
             let mapped: [UInt64] = FilesInUse.mappedInodes(
-                in: FilesInUse.read("maps", of: process), on: devices)
+                in: FilesInUse.readProcFile("maps", of: process), on: devices)
             inodes = written.flatMap { inodes?.union($0).union(mapped) }
         }
     }
@@ -56,7 +57,7 @@ extension FilesInUse {
         }
     }
 
-    private static func read(_ name: String, of process: pid_t) -> [UInt8] {
+    private static func readProcFile(_ name: String, of process: pid_t) -> [UInt8] {
         FileBytes.read("/proc/\(process)/\(name)", limit: 64 << 20) ?? []
     }
 }

@@ -11,7 +11,7 @@ enum GitCheckout {
             return false
         }
         // Run git from the parent directory, so that it can't use a repository configuration that the service has written.
-        func list(_ options: [String]) -> [UInt8]? {
+        func runGitListFiles(_ options: [String]) -> [UInt8]? {
             let run: ExternalToolRun? = try? ExternalToolRun.run(
                 [
                     "git", "--literal-pathspecs", "-c", "core.fsmonitor=false", "-C",
@@ -20,6 +20,7 @@ enum GitCheckout {
                     + options + ["--", directory])
             return run?.hasSucceeded == true ? run?.output : nil
         }
-        return list(["--cached"])?.isEmpty == false && list(["--others", "--directory"])?.isEmpty == true
+        return runGitListFiles(["--cached"])?.isEmpty == false
+            && runGitListFiles(["--others", "--directory"])?.isEmpty == true
     }
 }

@@ -13,17 +13,19 @@ package enum HomeHostDrain {
     ///
     /// - Parameter namespaces: the projects whose data stays.
     /// - Returns: a line for each move that has failed.
-    package static func drain(_ host: String, besides namespaces: Set<String> = [], _ hosts: DomainHosts)
+    package static func drain(
+        _ host: String, excludingNamespaces namespaces: Set<String> = [], _ hosts: DomainHosts
+    )
         throws -> [String]
     {
-        let failures = try GroupMove.drain(host, besides: namespaces, hosts)
+        let failures = try GroupMove.drain(host, excludingNamespaces: namespaces, hosts)
         for name in try HostStatusLookup.assignedWorkloads(of: host, hosts) {
             try hosts.changeOrders([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     spec.placement.home == host,
                     spec.volumes.isEmpty, !spec.mounts.contains(where: \.pinsWorkloadToHost),
                     let home = try? HomeHostSelector(hosts.volumeView()).chooseHost(
-                        for: HomeGroup([spec]), after: host, but: [host]),
+                        for: HomeGroup([spec]), previousHome: host, excluding: [host]),
                     home != host
                 else { return nil }
                 spec.placement.home = home

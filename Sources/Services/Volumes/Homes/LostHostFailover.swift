@@ -18,7 +18,7 @@ package struct LostHostFailover {
 
     private let host: String
     private var moves: [ManualFailoverPlan] = []
-    private let view: VolumeView
+    private let view: DomainVolumeView
 
     /// Plans where each of the lost host's services restarts.
     ///
@@ -49,20 +49,20 @@ package struct LostHostFailover {
         for group in try hosts.volumeGroups(where: works.contains) {
             let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
             let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
-            let consent: ManualFailoverPlan.Consent? =
-                index == nil ? nil : try age.map(VolumeCopies.parseAcceptedAge) ?? .empty
+            let consent: ManualFailoverPlan.AcceptedDataLoss? =
+                index == nil ? nil : try age.map(RankedVolumeCopies.parseAcceptedAge) ?? .empty
             do throws(ManualFailoverPlan.Refusal) {
                 if let move = try ManualFailoverPlan(of: group, consent: consent, view) { moves.append(move) }
-            } catch { throw wording(of: error, group, age: age ?? "") }
+            } catch { throw commandError(for: error, group, age: age ?? "") }
         }
     }
 
-    private func wording(of refusal: ManualFailoverPlan.Refusal, _ group: VolumeGroup, age: String)
+    private func commandError(for refusal: ManualFailoverPlan.Refusal, _ group: VolumeGroup, age: String)
         -> CommandError
     {
         let spec: WorkloadSpec = group.members[0].spec
         let name: WorkloadName = spec.workload
-        let copies: VolumeCopies = view.copies(of: group.volumes, home: group.home)
+        let copies: RankedVolumeCopies = view.copies(of: group.volumes, home: group.home)
         switch refusal {
         case .hasData(let other):
             return CommandError(
@@ -83,7 +83,7 @@ package struct LostHostFailover {
         }
     }
 
-    private func wording(of move: ManualFailoverPlan) -> String {
+    private func startDescription(of move: ManualFailoverPlan) -> String {
         guard let data = move.data else {
             return move.consent == nil ? "starts" : "starts with an empty volume"
         }
@@ -100,7 +100,7 @@ package struct LostHostFailover {
     ///
     /// - Parameter isConfirmed: whether the operator has confirmed that the host is off, although most hosts are unreachable.
     /// - Returns: a line for each workload that starts, and the errors of the remaining workloads.
-    package func declareLost(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (
+    package func declareHostLost(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (
         begun: [String], failures: String
     ) {
         let all: [DomainHosts.Host] = try hosts.allHosts()
@@ -119,7 +119,7 @@ package struct LostHostFailover {
     }
 
     private func requireMajority(of hosts: [DomainHosts.Host]) throws(CommandError) {
-        guard let move = moves.first(where: { $0.needsConfirmation(among: hosts) }) else { return }
+        guard let move = moves.first(where: { $0.needsConfirmation(knownHosts: hosts) }) else { return }
         let living = hosts.count(where: \.isAlive)
         throw CommandError(
             "only \(living) of \(hosts.count) hosts are reachable, "
@@ -137,16 +137,16 @@ package struct LostHostFailover {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
                     UserNotices.send(Table.sanitized("mesh: \(notice)") + "\n")
-                    try LostHostFailover.adopt(
+                    try LostHostFailover.requestCopyAdoption(
                         held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
                 }
                 if move.needsAcceptance {
-                    try VolumeRecovery.accept(
+                    try VolumeRecovery.acceptCurrentData(
                         move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
                 }
                 try move.group.setHomeHost(move.home, hosts)
                 if move.data?.held?.hasSeveralParts == true { reportLaterWrites(of: move, hosts) }
-                begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
+                begun += move.group.workloads.map { "\($0) \(startDescription(of: move)) on \(move.home)" }
             } catch {
                 failures +=
                     Table.sanitized("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
@@ -158,12 +158,14 @@ package struct LostHostFailover {
     private func reportLaterWrites(of move: ManualFailoverPlan, _ hosts: DomainHosts) {
         let known: Set<String> = view.status(of: move.home)?.volumes ?? []
         for title
-            in (try? HostInventory.fetchInventory(move.home, hosts.runner.paths).volumes.subtracting(known)
+            in (try? HostVolumeInventory.fetchInventory(move.home, hosts.runner.paths).volumes.subtracting(
+                known
+            )
             .sorted())
             ?? []
         {
             guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
-                let advice = ManagedVolume.advice(onAside: title)
+                let advice = ManagedVolume.laterWritesAdvice(forVersion: title)
             else { continue }
             UserNotices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
         }
@@ -171,7 +173,7 @@ package struct LostHostFailover {
 
     /// Requests that `host` turn its copy into live volumes. Retries for two reasons: after a manager's removal, `host` may not
     /// yet have the new roots and orders; and a restart of its agent takes five seconds.
-    static func adopt(
+    static func requestCopyAdoption(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
         do {
@@ -182,12 +184,14 @@ package struct LostHostFailover {
         } catch {
             guard tries > 1 else { throw error }
             sleep(1)
-            try adopt(held, of: group, on: host, paths, tries: tries - 1)
+            try requestCopyAdoption(held, of: group, on: host, paths, tries: tries - 1)
         }
     }
 
     /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
-    package static func services(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+    package static func servicesToRestart(fromHost host: String, _ hosts: DomainHosts) throws
+        -> [WorkloadName]
+    {
         let claimed = Set((try? HostStatusLookup.assignedWorkloads(of: host, hosts)) ?? [])
         return try hosts.placedWorkloads().works.filter { work in
             guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
@@ -201,7 +205,7 @@ package struct LostHostFailover {
     /// Waits until the named services have started, except those whose home is still the lost `host`.
     ///
     /// - Returns: a line for each service that failed to start in time.
-    package static func awaitStart(of names: [WorkloadName], besides host: String, _ hosts: DomainHosts)
+    package static func waitUntilStarted(_ names: [WorkloadName], exceptOn host: String, _ hosts: DomainHosts)
         throws
         -> String
     {
@@ -251,7 +255,7 @@ package struct LostHostFailover {
             }
             let (begun, failures) = try LostHostFailover(host, empty: [], accepted: [], hosts)
                 .performFailovers(hosts)
-            let problems: String = failures + (try awaitStart(of: names, besides: host, hosts))
+            let problems: String = failures + (try waitUntilStarted(names, exceptOn: host, hosts))
             UserNotices.send(problems)
             let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
             return (

@@ -39,9 +39,9 @@ package struct ServicePause {
     /// precedence.
     var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.signedOrder(for: $0, after: time) } }
 
-    package func begin() throws {
+    package func pauseServices() throws {
         let entries: [DomainHosts.BatchEntry] = running.map { subject in
-            var entry = DomainHosts.BatchEntry(subject.stopped(true), expecting: subject)
+            var entry = DomainHosts.BatchEntry(subject.withStoppedFlag(true), expecting: subject)
             entry.isPause = true
             return entry
         }
@@ -58,9 +58,10 @@ package struct ServicePause {
                 let isUnchanged: Bool = try hosts.fetchAcceptedOrder(.order(name))?.issuedAt == time
                 try hosts.changeOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
                     // Also match local orders by content, because the runner of an earlier release doesn't store their pause flag.
-                    let isOwn: Bool = hosts.scope == .host && running.contains(order.subject.stopped(false))
+                    let isOwn: Bool =
+                        hosts.scope == .host && running.contains(order.subject.withStoppedFlag(false))
                     return order.subject.isStopped && (order.isPause || isOwn)
-                        ? order.subject.stopped(false) : nil
+                        ? order.subject.withStoppedFlag(false) : nil
                 }
             } catch {
                 guard (try? hosts.fetchAcceptedOrder(.order(name)))?.subject.isStopped != false else {
@@ -81,13 +82,13 @@ package struct ServicePause {
 
     /// Submits the resumption orders that the home host has stored. The runner verifies each order, and rejects any that a later
     /// order has superseded.
-    package static func resume(by orders: [[UInt8]], _ hosts: DomainHosts) {
+    package static func submitResumptionOrders(_ orders: [[UInt8]], _ hosts: DomainHosts) {
         for order in orders { _ = try? hosts.sendToRunner(.place(order)) }
     }
 }
 
 extension PlacementOrder.Subject {
-    fileprivate func stopped(_ isStopped: Bool) -> Self {
+    fileprivate func withStoppedFlag(_ isStopped: Bool) -> Self {
         guard case .run(let spec, _, let turn) = self else { return self }
         return .run(spec, isStopped: isStopped, turn: turn)
     }

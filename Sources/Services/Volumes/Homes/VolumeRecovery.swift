@@ -13,12 +13,12 @@ import Workloads
 
 package enum VolumeRecovery {
     /// Makes `host` accept its directories of the group's volumes in their current state.
-    package static func accept(
+    package static func acceptCurrentData(
         _ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope, on host: String,
         _ paths: MeshPaths
     ) throws {
         guard !host.isEmpty, host != ImageServerWorkload.localHostName(paths) else {
-            return try VolumeExaminer(group, paths).accept(acceptance)
+            return try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
         }
         try CommandError.withHostPrefix(host) {
             try HostLink(to: host, paths).request(.accept(volume: group.volumes[0], acceptance))
@@ -26,8 +26,8 @@ package enum VolumeRecovery {
     }
 
     /// Accepts the group's blocked volumes in their current state, so that the service starts with them.
-    package static func accept(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
-        try accept(group, .held, on: group.home, hosts.runner.paths)
+    package static func acceptBlockedVolumes(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
+        try acceptCurrentData(group, .held, on: group.home, hosts.runner.paths)
         // Update the order if it still names an earlier machine with this host name, which would block the next new volume.
         let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
         if hosts.scope == .domain, hosts.mayOperate(group),
@@ -52,7 +52,7 @@ package enum VolumeRecovery {
     package static func requireNotRunning(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try groupWithLiveHome(volume, paths) else { return }
         // Check only the services that use this volume, because the restore itself stops the project's other services.
-        let part: VolumeGroup = group.part(with: volume)
+        let part: VolumeGroup = group.subgroup(containingVolume: volume)
         guard !part.members.allSatisfy(\.isStopped),
             try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil
         else { return }
@@ -62,7 +62,9 @@ package enum VolumeRecovery {
     }
 
     /// The services that mount a volume and that a restore needn't stop, because they are stopped or wait for a blocked volume.
-    static func idleUsers(of volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws -> [String] {
+    static func idleServices(mounting volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws
+        -> [String]
+    {
         let users: [VolumeGroup.Member] = group.members.filter { $0.spec.volumes.contains(volume) }
         let home: HostStatus? = try hosts.allHosts().map(\.hostStatus).first { $0.host == group.home }
         return users.filter { user in
@@ -98,7 +100,7 @@ package enum VolumeRecovery {
     {
         guard hosts.mayOperate(group) else { return "this host has no operator key for it" }
         guard group.fixedMount == nil else { return "it has a local mount" }
-        return group.copyCandidates(among: try hosts.allHosts()).contains(host)
+        return group.copyCandidateHosts(in: try hosts.allHosts()).contains(host)
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
@@ -108,9 +110,9 @@ package enum VolumeRecovery {
         guard let (group, hosts) = try groupWithLiveHome(volume, paths), hosts.mayOperate(group) else {
             return
         }
-        let view: VolumeView = try hosts.volumeView()
-        let changing: [WorkloadSpec] = ProjectGroups.specsWithDividedHome(
-            among: try hosts.volumeGroups().filter {
+        let view: DomainVolumeView = try hosts.volumeView()
+        let changing: [WorkloadSpec] = SnapshotGroupPlanner.specsWithConflictingHomes(
+            in: try hosts.volumeGroups().filter {
                 $0.namespace == group.namespace && view.isAlive($0.home)
             }
             .flatMap(\.members).map(\.spec))
@@ -135,7 +137,7 @@ package enum VolumeRecovery {
                 fix: OperatorRoleChecks.missingKeyAdvice(
                     hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
             throw CommandError(
                 "no host has a copy of \(group.volumes[0])",
@@ -176,11 +178,11 @@ package enum VolumeRecovery {
         else {
             return ([], true)
         }
-        var lines: [String] = OriginDirectory.restoreOriginalPaths(of: group, paths)
+        var lines: [String] = BindMountOriginDirectory.restoreOriginalPaths(of: group, paths)
         guard let own, group.home != own, let (_, hosts) = try groupWithLiveHome(volume, paths) else {
             return (lines, true)
         }
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
@@ -202,7 +204,7 @@ package enum VolumeRecovery {
 
     /// Waits until this host's published status reflects the current state of `volumes`, because the next command chooses a home
     /// host from the statuses.
-    package static func awaitStatus(of volumes: [String], _ hosts: DomainHosts) throws {
+    package static func waitUntilHostReports(_ volumes: [String], _ hosts: DomainHosts) throws {
         let paths: MeshPaths = hosts.runner.paths
         guard let own = ImageServerWorkload.localHostName(paths) else { return }
         let isShown: Bool = try hosts.runner.wait(
@@ -229,7 +231,9 @@ package enum VolumeRecovery {
 
     /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
     /// restarted the service. Skips the check if the home host is this host, or its release can't copy volumes.
-    private static func requireHomeReachable(of group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths)
+    private static func requireHomeReachable(
+        of group: VolumeGroup, _ view: DomainVolumeView, _ paths: MeshPaths
+    )
         throws
     {
         guard group.home != view.list.host, view.status(of: group.home)?.details.copiesVolumes == true else {

@@ -38,7 +38,7 @@ package struct VolumeRestoration {
         }
         for pause in pauses { try pause.resume() }
         if let hosts = DomainHosts.connectIfSynced(directories.paths) {
-            try VolumeRecovery.awaitStatus(of: restored.map(\.volume.qualifiedName), hosts)
+            try VolumeRecovery.waitUntilHostReports(restored.map(\.volume.qualifiedName), hosts)
         }
     }
 
@@ -49,8 +49,9 @@ package struct VolumeRestoration {
     /// Pauses the services whose volumes are snapshotted together with `volumes`.
     ///
     /// - Parameter includesUsers: whether to also pause the services that mount `volumes`. If false, the user has already stopped them.
-    private mutating func pauseServices(of volumes: [String], includesUsers: Bool, _ paths: MeshPaths) throws
-    {
+    private mutating func pauseServices(
+        of volumes: [String], includingMountingServices includesUsers: Bool, _ paths: MeshPaths
+    ) throws {
         guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
         for volume in volumes {
             let hosts: DomainHosts =
@@ -59,7 +60,7 @@ package struct VolumeRestoration {
                 continue
             }
             let idle: [String] =
-                includesUsers ? [] : try VolumeRecovery.idleUsers(of: volume, in: group, hosts)
+                includesUsers ? [] : try VolumeRecovery.idleServices(mounting: volume, in: group, hosts)
             let skipped: [String] = idle + pauses.flatMap(\.names).map(\.description)
             let pause = try ServicePause(
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
@@ -71,7 +72,7 @@ package struct VolumeRestoration {
             if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
                 UserNotices.send("mesh: if this command is interrupted, run it again\n")
             }
-            try pause.begin()
+            try pause.pauseServices()
             try hosts.waitUntilInstancesExit(pause.names)
         }
     }
@@ -106,7 +107,7 @@ package struct VolumeRestoration {
         for (volume, backup) in chosen {
             let (volumes, age) = try BackupRestore.restore(
                 ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
-            ) { try pauseServices(of: chosen.map(\.volume), includesUsers: true, paths) }
+            ) { try pauseServices(of: chosen.map(\.volume), includingMountingServices: true, paths) }
             recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
             isPartlyRestored = true
         }
@@ -116,9 +117,9 @@ package struct VolumeRestoration {
             finished.formUnion(
                 try VolumeGroup.localAndDomainGroups(paths).first { $0.volumes.contains(volume) }?.volumes
                     ?? [])
-            try activate(ManagedVolume(volume, in: paths), isBackup: true, paths)
+            try activateRestoredVolume(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
-        try warnOfOtherVolumes(in: namespace, paths)
+        try warnOfUnrestoredVolumes(in: namespace, paths)
     }
 
     private static func outcome(ofBackupAged seconds: Int) -> OutcomeText {
@@ -126,7 +127,9 @@ package struct VolumeRestoration {
         return OutcomeText("restored from a backup (\(age) old)", json: "is as it was backed up \(age) ago")
     }
 
-    private mutating func activate(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths) throws {
+    private mutating func activateRestoredVolume(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths)
+        throws
+    {
         let (lines, isUsed) = try VolumeRecovery.activateRestoredData(
             of: volume.qualifiedName, paths)
         remarks += (lines + (isBackup ? [try BackupRestore.startRestoredService(volume, paths)] : [])).filter
@@ -139,14 +142,14 @@ package struct VolumeRestoration {
     }
 
     /// Warns about the project's volumes that weren't restored, because a database's records may refer to files in them.
-    private mutating func warnOfOtherVolumes(in namespace: String, _ paths: MeshPaths) throws {
+    private mutating func warnOfUnrestoredVolumes(in namespace: String, _ paths: MeshPaths) throws {
         let others = Set(
             try VolumeGroup.localAndDomainGroups(paths).filter { $0.namespace == namespace }.flatMap(
                 \.dataVolumes)
         )
         .subtracting(restored.map(\.volume.qualifiedName))
         guard !others.isEmpty else { return }
-        let binds: [String: String] = BindPaths(paths).all
+        let binds: [String: String] = BindMountPathMap(paths).all
         let names: [String] = others.sorted().map { title in binds[title].map { "\(title) (\($0))" } ?? title
         }
         remarks.append(
@@ -165,7 +168,7 @@ package struct VolumeRestoration {
         }
         if source == .copy, title.contains("@") {
             try restoreSetAsideVersion(ManagedVolume(title, in: paths), directories)
-            return try warnOfOtherVolumes(in: parts[0], paths)
+            return try warnOfUnrestoredVolumes(in: parts[0], paths)
         }
         if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isDNSLabel(title) {
             return try restore(project: title, from: place, choice, directories)
@@ -181,7 +184,7 @@ package struct VolumeRestoration {
             let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths)
         {
             try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths)
-            try pauseServices(of: [volume.qualifiedName], includesUsers: false, paths)
+            try pauseServices(of: [volume.qualifiedName], includingMountingServices: false, paths)
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
             return recordRestored(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
@@ -193,21 +196,21 @@ package struct VolumeRestoration {
         switch source {
         case .copy:
             try restoreFromLocalCopy(of: volume, paths)
-            try activate(volume, isBackup: false, paths)
+            try activateRestoredVolume(volume, isBackup: false, paths)
         case .backup(let place, let choice):
             try VolumeRecovery.requireNoMoveInProgress(volume.qualifiedName, paths)
             let (volumes, age) = try BackupRestore.restore(
                 volume, from: place, choice, stopsAll: false, directories
             ) {
-                try pauseServices(of: [volume.qualifiedName], includesUsers: false, paths)
+                try pauseServices(of: [volume.qualifiedName], includingMountingServices: false, paths)
             }
             recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
-            try activate(volume, isBackup: true, paths)
+            try activateRestoredVolume(volume, isBackup: true, paths)
         case .file(let file):
             try ArchiveRestore.restore(volume, from: file, paths)
             recordRestored([volume], OutcomeText("restored from \(file)", json: "is as \(file) has it"))
-            try activate(volume, isBackup: false, paths)
-            try warnOfOtherVolumes(in: volume.namespace, paths)
+            try activateRestoredVolume(volume, isBackup: false, paths)
+            try warnOfUnrestoredVolumes(in: volume.namespace, paths)
         }
     }
 
@@ -223,8 +226,8 @@ package struct VolumeRestoration {
                 json: "is as \(aside.name) had it, and its former content is set aside"))
         guard let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths) else {
             try volume.requireNotRunning(directories)
-            try aside.replaceOriginal(paths)
-            return try activate(volume, isBackup: false, paths)
+            try aside.restoreSetAsideVersion(paths)
+            return try activateRestoredVolume(volume, isBackup: false, paths)
         }
         // Reject the version only if another host is known to have it, because a version that was just set aside isn't in any
         // status yet.
@@ -239,13 +242,13 @@ package struct VolumeRestoration {
         }
         guard
             try !owners.isEmpty
-                || HostInventory.fetchInventory(group.home, paths).volumes.contains(aside.qualifiedName)
+                || HostVolumeInventory.fetchInventory(group.home, paths).volumes.contains(aside.qualifiedName)
         else {
             throw CommandError("there is no volume \"\(aside.qualifiedName)\"", fix: "see mesh volume list")
         }
         var move = try GroupMove(group, to: group.home, hosts)
         move.aside = aside.qualifiedName
-        _ = try move.perform(returns: true)
+        _ = try move.perform(returnsToOrigin: true)
     }
 
     private mutating func restoreFromLocalCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
@@ -260,7 +263,7 @@ package struct VolumeRestoration {
         record.lineages = record.lineages.mapValues {
             VolumeLineage(id: .random(in: 0 ... .max), point: $0.point)
         }
-        try StoredVolumeCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
+        try StoredVolumeCopy(of: record.volumes, paths).adoptAsLiveVolumes(record, only: record.volumes)
         recordRestored(
             record.volumes.map { ManagedVolume($0, in: paths) },
             OutcomeText(

@@ -1,4 +1,4 @@
-// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeSplit` (a volume with several home hosts) in favor of
+// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeHomeConflict` (a volume with several home hosts) in favor of
 // that host's data.
 //
 // The services' orders get a later epoch, so each other home host sets its volume aside, as any former home does.
@@ -14,9 +14,11 @@ import Workloads
 package enum VolumeSplitResolution {
     private static let timeoutMilliseconds: Int = 60_000
 
-    package static func run(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws {
+    package static func resolve(_ split: VolumeHomeConflict, inFavorOf host: String, _ hosts: DomainHosts)
+        throws
+    {
         let group: VolumeGroup = try connectedGroup(split, hosts)
-        try validate(group, of: split, on: host, hosts)
+        try validateChosenHost(group, of: split, on: host, hosts)
         try group.setHomeHost(host, hosts)
         // The chosen host may block its volumes because of a copy from a home host that the user has just rejected. Wait to see
         // whether it does.
@@ -28,12 +30,12 @@ package enum VolumeSplitResolution {
                 || group.members.allSatisfy(\.isStopped)
         }
         if try BlockedVolume(among: group.volumes, home: host, hosts) != nil {
-            try VolumeRecovery.accept(group, .held, on: host, hosts.runner.paths)
+            try VolumeRecovery.acceptCurrentData(group, .held, on: host, hosts.runner.paths)
         }
     }
 
     /// Returns all services that are connected to the split volume through shared volumes, regardless of their home hosts.
-    package static func connectedGroup(_ split: VolumeSplit, _ hosts: DomainHosts) throws(CommandError)
+    package static func connectedGroup(_ split: VolumeHomeConflict, _ hosts: DomainHosts) throws(CommandError)
         -> VolumeGroup
     {
         var rest: [VolumeGroup] = try hosts.volumeGroups()
@@ -46,10 +48,10 @@ package enum VolumeSplitResolution {
         return VolumeGroup(members: members)
     }
 
-    private static func validate(
-        _ group: VolumeGroup, of split: VolumeSplit, on host: String, _ hosts: DomainHosts
+    private static func validateChosenHost(
+        _ group: VolumeGroup, of split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts
     ) throws(CommandError) {
-        let view: VolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.volumeView()
         guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
             throw CommandError(
                 "\(host) is not a home host of \(split.volume), or is not responding; nothing was changed",
@@ -64,11 +66,13 @@ package enum VolumeSplitResolution {
                     fix: "let it run on both hosts in its file, apply that, and repeat this command")
             }
         }
-        func has(_ status: HostStatus, _ volume: String) -> Bool {
+        func hostHasVolume(_ status: HostStatus, _ volume: String) -> Bool {
             status.details.lineages?[volume]?.isMade ?? (status.details.volumeRecord(of: volume) != nil)
         }
-        for volume in group.dataVolumes where !has(status, volume) {
-            guard let other = view.hosts.first(where: { has($0.hostStatus, volume) })?.hostStatus.host else {
+        for volume in group.dataVolumes where !hostHasVolume(status, volume) {
+            guard
+                let other = view.hosts.first(where: { hostHasVolume($0.hostStatus, volume) })?.hostStatus.host
+            else {
                 continue
             }
             throw CommandError(

@@ -14,23 +14,25 @@ package enum MarkerAttribute {
     /// MARKER`, it writes the marker.
     package static let subcommand = "volume-marker"
 
-    package static func run(_ words: [String]) -> Never {
+    package static func runSubcommand(_ words: [String]) -> Never {
         guard let path = words.first else { exit(2) }
-        if words.count > 1 { exit([UInt8](hex: words[1]).map { set($0, at: path) } == true ? 0 : 1) }
-        guard let (marker, isEmpty) = read(path) else { exit(1) }
+        if words.count > 1 {
+            exit([UInt8](hex: words[1]).map { setMarkerBytes($0, at: path) } == true ? 0 : 1)
+        }
+        guard let (marker, isEmpty) = readMarkerAndEmptiness(path) else { exit(1) }
         exit(FileBytes.write([isEmpty ? 1 : 0] + marker, to: STDOUT_FILENO) ? 0 : 1)
     }
 
     /// Inspects the directory's marker, emptiness and mounts. Returns nil if `path` doesn't exist. A single file has no marker,
     /// because editors replace files.
-    static func observedState(of path: String) throws(CommandError) -> VolumeGate.DirectoryState? {
+    static func observedState(of path: String) throws(CommandError) -> VolumeStartCheck.DirectoryState? {
         guard let status = FileStatus(path) else {
             guard errno != ENOENT, errno != ENOTDIR else { return nil }
             throw CommandError(
                 "cannot read \(path): \(errorText(errno))", fix: "check its disk and its permissions")
         }
-        guard status.isDirectory else { return VolumeGate.DirectoryState(marker: nil, isEmpty: false) }
-        var found: (marker: [UInt8], isEmpty: Bool)? = read(path)
+        guard status.isDirectory else { return VolumeStartCheck.DirectoryState(marker: nil, isEmpty: false) }
+        var found: (marker: [UInt8], isEmpty: Bool)? = readMarkerAndEmptiness(path)
         if found == nil, errno != EACCES {
             throw CommandError("cannot read \(path): \(errorText(errno))", fix: "check its disk")
         }
@@ -38,7 +40,7 @@ package enum MarkerAttribute {
             found = (Array(output.dropFirst()), output.first == 1)
         }
         // If the directory is still unreadable, as when another user of the host owns it, treat it as non-empty.
-        var sighting = VolumeGate.DirectoryState(
+        var sighting = VolumeStartCheck.DirectoryState(
             marker: found.flatMap { try? VolumeIdentityMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
         // Ignore mounts under `.zfs`, where ZFS temporarily mounts snapshots while they are being accessed.
@@ -50,7 +52,7 @@ package enum MarkerAttribute {
 
     /// Returns the directory's marker, or nil if `path` isn't a readable directory or has no valid marker.
     static func marker(of path: String) -> VolumeIdentityMarker? {
-        var value: [UInt8]? = read(path)?.marker
+        var value: [UInt8]? = readMarkerAndEmptiness(path)?.marker
         if value == nil, errno == EACCES {
             value = (try? runInUserNamespace([path])).map { Array($0.dropFirst()) }
         }
@@ -60,7 +62,7 @@ package enum MarkerAttribute {
     /// Writes the marker. Returns false if `path` isn't a directory or the attribute can't be set.
     static func write(_ marker: VolumeIdentityMarker, at path: String) -> Bool {
         guard FileStatus(path)?.isDirectory == true else { return false }
-        if set(marker.encoded(), at: path) { return true }
+        if setMarkerBytes(marker.encoded(), at: path) { return true }
         return (errno == EACCES || errno == EPERM)
             && (try? runInUserNamespace([path, marker.encoded().hex])) != nil
     }
@@ -71,7 +73,7 @@ package enum MarkerAttribute {
         return run.hasSucceeded ? run.output : nil
     }
 
-    private static func read(_ path: String) -> (marker: [UInt8], isEmpty: Bool)? {
+    private static func readMarkerAndEmptiness(_ path: String) -> (marker: [UInt8], isEmpty: Bool)? {
         guard let directory = opendir(path) else { return nil }
         defer { closedir(directory) }
         var value = [UInt8](repeating: 0, count: 128)
@@ -81,7 +83,7 @@ package enum MarkerAttribute {
         return (Array(value.prefix(max(0, count))), entries < 3)
     }
 
-    private static func set(_ value: [UInt8], at path: String) -> Bool {
+    private static func setMarkerBytes(_ value: [UInt8], at path: String) -> Bool {
         // Append `/.` so that a symbolic link is followed.
         mesh_set_attribute(path + "/.", VolumeIdentityMarker.attribute, value, value.count) == 0
             && DurableFileOperations.sync(path + "/.")

@@ -23,7 +23,9 @@ struct OutgoingLineages {
     ///
     /// - Parameter marks: whether to update the marker. False for PostgreSQL's log, whose batches are too frequent for that.
     /// - Returns: the lineages to send.
-    mutating func offer(to host: String, marks: Bool = true) throws -> [String: VolumeLineage] {
+    mutating func recordOffer(to host: String, updatesMarker marks: Bool = true) throws -> [String:
+        VolumeLineage]
+    {
         var offered: [String: VolumeLineage] = [:]
         for volume in volumes {
             let known: VolumeVersion? = points[volume]
@@ -56,7 +58,7 @@ struct OutgoingLineages {
 
     /// Records that `host` has received the content. Errors are ignored, because an unconfirmed offer stays in the history for a
     /// few more offers.
-    func confirm(by host: String) {
+    func recordReceipt(by host: String) {
         for (volume, point) in points {
             records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return }

@@ -1,4 +1,4 @@
-// Checks a home host's volumes with `VolumeGate`, which decides whether they hold the expected data, and stores the results in
+// Checks a home host's volumes with `VolumeStartCheck`, which decides whether they hold the expected data, and stores the results in
 // their markers and records.
 
 import AgentLogic
@@ -37,7 +37,7 @@ package struct VolumeExaminer {
     // MARK: Checks requested by the runner
 
     /// Runs the hidden subcommand `VolumeCheckRequest.subcommand`.
-    package static func run(_ words: [String]) -> Never {
+    package static func runSubcommand(_ words: [String]) -> Never {
         guard let occasion = words.first.flatMap(VolumeCheckRequest.Trigger.init),
             let bytes = getenv(VolumeCheckRequest.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }
             ),
@@ -54,11 +54,11 @@ package struct VolumeExaminer {
         do {
             switch occasion {
             case .start, .firstStart:
-                if !examiner.admitsStart(isFirst: occasion == .firstStart) {
+                if !examiner.examineForStart(isFirst: occasion == .firstStart) {
                     return VolumeCheckRequest.heldCode
                 }
-            case .use: examiner.recordUse()
-            case .removal: try ImageVolumes.release(request, paths)
+            case .use: examiner.recordVolumeUse()
+            case .removal: try ImageDeclaredVolumes.setAsideAfterRemoval(request, paths)
             }
         } catch {
             AgentLog.write("the volumes of \(request.workload): \(CommandError(error))")
@@ -67,7 +67,7 @@ package struct VolumeExaminer {
         return 0
     }
 
-    private func admitsStart(isFirst: Bool) -> Bool {
+    private func examineForStart(isFirst: Bool) -> Bool {
         let heard: [HostStatus]? = isStandaloneHost ? [] : otherHostStatuses()
         // Without the other hosts' statuses, accept only volumes that have a lineage record, because only those are known to
         // belong here.
@@ -80,16 +80,19 @@ package struct VolumeExaminer {
         let holders = Set(settled.flatMap(\.history.keys))
         // On the first start, query the other hosts directly, because the stored statuses may be as outdated as this host's disk.
         if isFirst, !isStandaloneHost, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
-            let answers: [String: HostStatus] = HostInventory.inventories(
-                of: hosts, holders: holders, own: own, paths)
+            let answers: [String: HostStatus] = HostVolumeInventory.inventories(
+                of: hosts, retrying: holders, localHost: own, paths)
             // Newer statuses may have arrived during that wait.
             hosts = (otherHostStatuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
-        guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
+        guard examineVolumes(hostStatuses: hosts, epoch: epoch, isAboutToStart: true).isEmpty else {
+            return false
+        }
         // Refuse to start if the volumes were handed over to another host. Each service has its own order, so this order may be
         // stale while the rest of the group has moved.
         return isStandaloneHost
-            || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.isHandedOver(volumes, after: epoch)
+            || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.hasMovedToAnotherHome(
+                volumes, after: epoch)
                 != true
     }
 
@@ -97,7 +100,7 @@ package struct VolumeExaminer {
     /// was explicitly chosen, or is already in use.
     private func unconfirmedLineage(of volume: String) -> VolumeLineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
-            !HostInventory.wasJustChosen(volume, paths), !isInUse(volume)
+            !HostVolumeInventory.didJustStartOnRestoredVolume(volume, paths), !isInUse(volume)
         else { return nil }
         return record.lineage
     }
@@ -114,14 +117,14 @@ package struct VolumeExaminer {
 
     /// Updates the records of volumes that a program is using or has used. Ignores the order's epoch, because the order may name
     /// another home host by now.
-    private func recordUse() {
+    private func recordVolumeUse() {
         for volume in volumes {
             // If no program is running, skip a volume that was removed (no record), replaced by an explicit choice, or blocked.
             guard
                 isInUse(volume)
                     || records.record(of: volume).map({ $0.chosenOver == nil && $0.hold == nil }) == true
             else { continue }
-            _ = examine(volume, among: [], isInUse: true, epoch: nil, prepares: false)
+            _ = examineVolume(volume, hostStatuses: [], isInUse: true, epoch: nil, isAboutToStart: false)
         }
     }
 
@@ -129,9 +132,10 @@ package struct VolumeExaminer {
 
     /// Verifies before a snapshot that the directories hold the expected data, and raises their recorded epoch to the deployment
     /// order's.
-    package func verify(_ group: VolumeGroup) throws {
-        let holds = examine(
-            among: isStandaloneHost ? [] : otherHostStatuses() ?? [], epoch: epoch, prepares: false)
+    package func verifyBeforeSnapshot(_ group: VolumeGroup) throws {
+        let holds = examineVolumes(
+            hostStatuses: isStandaloneHost ? [] : otherHostStatuses() ?? [], epoch: epoch,
+            isAboutToStart: false)
         if let volume = holds.keys.min() {
             throw CommandError(
                 "the directory of \(volume) does not hold the data that \(group.title) last used",
@@ -146,19 +150,19 @@ package struct VolumeExaminer {
     }
 
     /// Accepts the volumes' directories in their current state, so that their programs can start.
-    package func accept(_ acceptance: HostMessage.AcceptedVolumeScope) throws {
+    package func acceptCurrentData(_ acceptance: HostMessage.AcceptedVolumeScope) throws {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
             try records.withLock(volume) {
                 let stored: VolumeLineageRecord? = records.record(of: volume)
-                let origin: String? = acceptance == .empty ? nil : self.origin(of: managed, stored)
-                let gate = VolumeGate(
+                let origin: String? = acceptance == .empty ? nil : self.originDirectory(of: managed, stored)
+                let gate = VolumeStartCheck(
                     sighting: try MarkerAttribute.observedState(of: origin ?? managed.directory))
-                var record: VolumeLineageRecord = gate.accept(
-                    stored, over: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
+                var record: VolumeLineageRecord = gate.recordAcceptingDirectory(
+                    stored, highestEpoch: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
                     nonce: .random(in: 0 ... .max))
                 record.location = origin ?? (stored?.location ?? "")
-                if let origin { try OriginDirectory.link(managed, to: origin, paths) }
+                if let origin { try BindMountOriginDirectory.link(managed, to: origin, paths) }
                 try records.write(record, of: volume)
             }
         }
@@ -166,7 +170,8 @@ package struct VolumeExaminer {
 
     /// Returns the highest epoch of `volume` in this host's records, the deployment orders and the other hosts' statuses.
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
-        let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.localInventory(paths)])
+        let stored: UInt64 = VolumeGroup.highestEpoch(
+            of: [volume], [HostVolumeInventory.localInventory(paths)])
         guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView() else {
             return stored
         }
@@ -186,14 +191,16 @@ package struct VolumeExaminer {
         (try? DomainHosts.connectIfSynced(paths)?.allHosts())?.map(\.hostStatus).filter { $0.host != own }
     }
 
-    private func examine(among hosts: [HostStatus], epoch: UInt64?, prepares: Bool) -> [String:
+    private func examineVolumes(
+        hostStatuses hosts: [HostStatus], epoch: UInt64?, isAboutToStart prepares: Bool
+    ) -> [String:
         VolumeLineageRecord.StartBlocker]
     {
         var holds: [String: VolumeLineageRecord.StartBlocker] = [:]
-        let all: [HostStatus] = isStandaloneHost ? [] : hosts + [HostInventory.localInventory(paths)]
+        let all: [HostStatus] = isStandaloneHost ? [] : hosts + [HostVolumeInventory.localInventory(paths)]
         for volume in volumes {
-            holds[volume] = examine(
-                volume, among: all, isInUse: isInUse(volume), epoch: epoch, prepares: prepares)
+            holds[volume] = examineVolume(
+                volume, hostStatuses: all, isInUse: isInUse(volume), epoch: epoch, isAboutToStart: prepares)
         }
         return holds
     }
@@ -201,8 +208,9 @@ package struct VolumeExaminer {
     /// Examines a volume and updates its record. Returns the reason why the volume is blocked, or nil if it may be used.
     ///
     /// - Parameter prepares: whether the program is about to start, so that a bind mount's directory must be set up.
-    private func examine(
-        _ volume: String, among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool
+    private func examineVolume(
+        _ volume: String, hostStatuses hosts: [HostStatus], isInUse: Bool, epoch: UInt64?,
+        isAboutToStart prepares: Bool
     )
         -> VolumeLineageRecord.StartBlocker?
     {
@@ -212,17 +220,19 @@ package struct VolumeExaminer {
             var record: VolumeLineageRecord
             do {
                 if stored?.isMade != true { try adoptImageVolume(managed, isInUse: isInUse) }
-                let origin: String? = origin(of: managed, stored)
-                var gate = try gate(of: managed, at: origin, stored)
-                gate.others = VolumeReplica.all(of: volume, on: hosts, besides: own)
+                let origin: String? = originDirectory(of: managed, stored)
+                var gate = try makeVolumeGate(of: managed, at: origin, stored)
+                gate.others = VolumeReplica.replicas(of: volume, on: hosts, excludingDirectoryOn: own)
                 gate.isInUse = isInUse
                 gate.epoch = epoch
-                record = gate.examine(stored, nonce: .random(in: 0 ... .max))
-                if let origin, isDeliberateChange(record, of: managed, at: origin, gate, prepares: prepares) {
+                record = gate.examineDirectory(stored, nonce: .random(in: 0 ... .max))
+                if let origin,
+                    isDeliberateChange(record, of: managed, at: origin, gate, isAboutToStart: prepares)
+                {
                     let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
-                    let accepted: VolumeLineageRecord = gate.accept(
-                        stored, over: highest, nonce: .random(in: 0 ... .max))
-                    record = gate.examine(accepted, nonce: .random(in: 0 ... .max))
+                    let accepted: VolumeLineageRecord = gate.recordAcceptingDirectory(
+                        stored, highestEpoch: highest, nonce: .random(in: 0 ... .max))
+                    record = gate.examineDirectory(accepted, nonce: .random(in: 0 ... .max))
                 }
                 if let origin, var held = stored, isUnexpectedNewDirectory(at: origin, for: held, gate) {
                     held.hold = VolumeLineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
@@ -233,7 +243,7 @@ package struct VolumeExaminer {
                 // the user's edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
-                    try setUpDirectory(managed, &record, origin: origin, isThere: gate.sighting != nil)
+                    try setUpDirectory(managed, &record, origin: origin, exists: gate.sighting != nil)
                 }
             } catch {
                 AgentLog.write("\(volume): \(CommandError(error))")
@@ -243,7 +253,7 @@ package struct VolumeExaminer {
             // Don't mark the volume as blocked while a program is using the directory. The check at the program's next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
-                HostInventory.recordExplicitChoice(of: volume, paths)
+                HostVolumeInventory.recordStartOnRestoredVolume(of: volume, paths)
             }
             // Ignore write errors, so that a full disk doesn't prevent a service from starting.
             if record != stored { try? records.write(record, of: volume) }
@@ -253,7 +263,7 @@ package struct VolumeExaminer {
 
     /// Returns whether a new directory has appeared for a bind mount that was missing and had no lineage record, as on a restored host.
     private func isUnexpectedNewDirectory(
-        at origin: String, for stored: VolumeLineageRecord, _ gate: VolumeGate
+        at origin: String, for stored: VolumeLineageRecord, _ gate: VolumeStartCheck
     )
         -> Bool
     {
@@ -264,11 +274,12 @@ package struct VolumeExaminer {
     /// Returns whether a bind mount is blocked only because the user deliberately changed its directory, by moving the path or
     /// with `git checkout`.
     private func isDeliberateChange(
-        _ record: VolumeLineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeGate,
-        prepares: Bool
+        _ record: VolumeLineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeStartCheck,
+        isAboutToStart prepares: Bool
     ) -> Bool {
         guard let reason = record.hold?.reason, [.foreign, .missing].contains(reason) else { return false }
-        if prepares || !gate.isInUse, BindLocation(volume, paths).hasMoved(from: record.location, to: origin)
+        if prepares || !gate.isInUse,
+            BindMountMoveDetector(volume, paths).hasMoved(from: record.location, to: origin)
         {
             return true
         }
@@ -280,10 +291,12 @@ package struct VolumeExaminer {
         requests.flatMap(\.mounts).first { $0.volume == volume.name }
     }
 
-    private func gate(of volume: ManagedVolume, at origin: String?, _ stored: VolumeLineageRecord?) throws
-        -> VolumeGate
+    private func makeVolumeGate(of volume: ManagedVolume, at origin: String?, _ stored: VolumeLineageRecord?)
+        throws
+        -> VolumeStartCheck
     {
-        var gate = VolumeGate(sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
+        var gate = VolumeStartCheck(
+            sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
         let first: Mount.Origin? = mount(of: volume)?.origin
         gate.wasHere =
             VolumeRecords(paths: paths).record(of: volume.qualifiedName).map {
@@ -299,7 +312,7 @@ package struct VolumeExaminer {
     }
 
     /// Returns the user's directory to which the volume is to be linked, or nil if the volume uses its own directory.
-    private func origin(of volume: ManagedVolume, _ stored: VolumeLineageRecord?) -> String? {
+    private func originDirectory(of volume: ManagedVolume, _ stored: VolumeLineageRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
         guard let origin = mount(of: volume)?.origin, isStandaloneHost || origin.host == own,
             entry?.isLink != false,
@@ -313,7 +326,7 @@ package struct VolumeExaminer {
         for request in requests {
             guard let mount = request.mounts.first(where: { $0.volume == volume.name && $0.source == .image })
             else { continue }
-            try ImageVolumes.adopt(
+            try ImageDeclaredVolumes.convertToNamedVolume(
                 volume, at: mount.target, of: request.workload, program: mount.program, isInUse: isInUse,
                 paths)
         }
@@ -321,16 +334,16 @@ package struct VolumeExaminer {
 
     /// Sets up the directory, link and marker of a volume that has passed the examination.
     private func setUpDirectory(
-        _ volume: ManagedVolume, _ record: inout VolumeLineageRecord, origin: String?, isThere: Bool
+        _ volume: ManagedVolume, _ record: inout VolumeLineageRecord, origin: String?, exists isThere: Bool
     ) throws {
         if let origin {
-            try OriginDirectory.link(volume, to: origin, paths)
+            try BindMountOriginDirectory.link(volume, to: origin, paths)
             record.location = origin
-            BindLocation(volume, paths).recordParent(origin)
+            BindMountMoveDetector(volume, paths).recordParent(origin)
         }
         // Create the directory only for a bind mount, because the launcher populates any other new volume from the image.
         if !isThere, mount(of: volume)?.path != nil {
-            try OriginDirectory.make(origin ?? volume.directory, paths)
+            try BindMountOriginDirectory.createDirectory(origin ?? volume.directory, paths)
             record.isMade = true
         }
         if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: volume.directory) {

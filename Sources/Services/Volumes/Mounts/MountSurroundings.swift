@@ -14,9 +14,9 @@ extension MountRoles.HostContext {
         stateDirectory = paths.state
         host = ImageServerWorkload.localHostName(paths) ?? ""
         storedVolumes = Set(hosts.flatMap(\.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
-        var bindPaths: BindPaths?
+        var bindPaths: BindMountPathMap?
         bindDirectory = { title in
-            bindPaths = bindPaths ?? BindPaths(paths)
+            bindPaths = bindPaths ?? BindMountPathMap(paths)
             return bindPaths?.all[title]
         }
         standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)

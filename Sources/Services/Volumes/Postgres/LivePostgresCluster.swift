@@ -28,42 +28,42 @@ final class LivePostgresCluster {
     /// - Parameter volumes: the paths of the volumes' directories.
     init(in volumes: [String]) { self.volumes = volumes }
 
-    func batch(from start: LogPosition) -> LogBatch {
+    func readLogBatch(from start: PostgresLogPosition) -> PostgresLogBatch {
         let time = VolumeRecords.currentMilliseconds
         scanVolumes()
         guard clusters.count == 1, others <= LivePostgresCluster.othersMaximum,
-            let control = LivePostgresCluster.control(of: clusters[0]),
+            let control = LivePostgresCluster.readControlData(of: clusters[0]),
             let directory = clusters[0].openChild("pg_wal")
-        else { return LogBatch(outcome: .unusable) }
+        else { return PostgresLogBatch(outcome: .unusable) }
         if control.identity != identity {
             identity = control.identity
             segments = [:]
         }
-        guard start.identity == identity else { return LogBatch(outcome: .gap) }
+        guard start.identity == identity else { return PostgresLogBatch(outcome: .gap) }
         segments = segments.filter { $0.key == control.name(ofSegment: start.page / control.segmentBytes) }
         let log = PostgresLog(control: control) { [unowned self] number in
             let name = control.name(ofSegment: number)
             if segments[name] == nil { segments[name] = directory.openChild(name) }
             return segments[name]
         }
-        let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
+        let found = log.pages(from: start.page, atMost: PostgresLogBatch.pagesMaximum)
         // Check that no checkpoint has completed meanwhile. A checkpoint may have removed a segment, which would look like the
         // end of the log.
-        let isSure = LivePostgresCluster.control(of: clusters[0]) == control
+        let isSure = LivePostgresCluster.readControlData(of: clusters[0]) == control
         // Send nothing if other files changed since the snapshot, because database rows may refer to those files. The 20 ms allow
         // for file times lagging by a clock tick.
         scanVolumes()
-        guard changed + 20 < start.snapshotTime else { return LogBatch(outcome: .unusable) }
-        guard let found else { return LogBatch(outcome: .gap) }
-        return LogBatch(
+        guard changed + 20 < start.snapshotTime else { return PostgresLogBatch(outcome: .unusable) }
+        guard let found else { return PostgresLogBatch(outcome: .gap) }
+        return PostgresLogBatch(
             outcome: found.isComplete && isSure ? .complete : .partial, start: start, time: time,
             pages: found.pages)
     }
 
-    private static func control(of cluster: SnapshotFile) -> PostgresControl? {
-        PostgresControl(
+    private static func readControlData(of cluster: SnapshotFile) -> PostgresControlData? {
+        PostgresControlData(
             control: cluster.openChild("global")?.openChild("pg_control")?.readPrefix(
-                PostgresControl.bytesRead) ?? [],
+                PostgresControlData.bytesRead) ?? [],
             pidFile: cluster.openChild("postmaster.pid")?.readPrefix(8_192) ?? [])
     }
 
@@ -72,11 +72,11 @@ final class LivePostgresCluster {
         others = 0
         changed = 0
         for volume in volumes {
-            if let top = try? SnapshotFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
+            if let top = try? SnapshotFile(volume, O_RDONLY | O_NONBLOCK) { scanEntry(top, depth: 0) }
         }
     }
 
-    private func visit(_ file: SnapshotFile, depth: Int) {
+    private func scanEntry(_ file: SnapshotFile, depth: Int) {
         if file.openChild("global")?.openChild("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
@@ -88,16 +88,16 @@ final class LivePostgresCluster {
         guard status.st_mode & S_IFMT == S_IFDIR else { return }
         for name in (try? SnapshotScan.names(in: file.descriptor)) ?? []
         where others <= LivePostgresCluster.othersMaximum {
-            if let child = file.openChild(name) { visit(child, depth: depth + 1) }
+            if let child = file.openChild(name) { scanEntry(child, depth: depth + 1) }
         }
     }
 
     /// The entry point of the worker process that `SnapshotWorker` starts. Responds to each log position with a batch.
-    static func serve(_ volumes: [String]) throws {
+    static func runWorker(_ volumes: [String]) throws {
         let cluster = LivePostgresCluster(in: volumes)
         let stream = FramedStream(descriptor: STDIN_FILENO)
         while let request = try? stream.receive(atMost: 1_024) {
-            try stream.send(cluster.batch(from: try LogPosition(canonical: request)).encoded())
+            try stream.send(cluster.readLogBatch(from: try PostgresLogPosition(canonical: request)).encoded())
         }
     }
 }

@@ -3,8 +3,8 @@
 import Primitives
 
 /// The position of the last log page that a copy has.
-struct LogPosition: Equatable {
-    /// The server run's `PostgresControl.identity`, or empty if the copy doesn't show a running server.
+struct PostgresLogPosition: Equatable {
+    /// The server run's `PostgresControlData.identity`, or empty if the copy doesn't show a running server.
     var identity: [UInt8] = []
     var page = 0
     /// The time of the copy's snapshot, in milliseconds since 1970.
@@ -15,7 +15,7 @@ struct LogPosition: Equatable {
     }
 }
 
-extension LogPosition {
+extension PostgresLogPosition {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "position in the log")
         identity = try fields.bytes(0)
@@ -25,7 +25,7 @@ extension LogPosition {
     }
 }
 
-struct LogBatch: Equatable {
+struct PostgresLogBatch: Equatable {
     static let pagesMaximum = 512
     static let bytesMaximum = pagesMaximum * (PostgresLog.pageBytes + 8) + 1_024
 
@@ -42,7 +42,7 @@ struct LogBatch: Equatable {
 
     var outcome: Outcome
     /// The requested position at which this batch starts.
-    var start = LogPosition()
+    var start = PostgresLogPosition()
     /// The time at which the batch was read, in milliseconds since 1970.
     var time: UInt64 = 0
     var pages: [[UInt8]] = []
@@ -55,11 +55,11 @@ struct LogBatch: Equatable {
     }
 }
 
-extension LogBatch {
+extension PostgresLogBatch {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "batch of the log", atLeast: 4)
         outcome = try fields.enumCase(0)
-        start = try LogPosition(canonical: fields.bytes(1))
+        start = try PostgresLogPosition(canonical: fields.bytes(1))
         time = try fields.unsigned(2, below: 1 << 60)
         pages = try fields.array(3).map { $0.asBytes ?? [] }
         try fields.require(pages.allSatisfy { $0.count == PostgresLog.pageBytes }, "page of the log")

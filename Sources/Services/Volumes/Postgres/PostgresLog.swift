@@ -12,7 +12,7 @@ import Identity
 import Primitives
 
 /// The fields of `global/pg_control` and `postmaster.pid` that are needed to read the write-ahead log.
-struct PostgresControl: Equatable {
+struct PostgresControlData: Equatable {
     static let bytesRead = 232
 
     /// Identifies one run of one server. No other run writes the same log.
@@ -23,7 +23,7 @@ struct PostgresControl: Equatable {
 
     /// Returns nil unless the files show a running primary of version 12 or later that logs all its changes.
     init?(control: [UInt8], pidFile: [UInt8]) {
-        guard control.count >= PostgresControl.bytesRead else { return nil }
+        guard control.count >= PostgresControlData.bytesRead else { return nil }
         func field<Value: BitwiseCopyable>(_ offset: Int) -> Value {
             control.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: Value.self) }
         }
@@ -33,7 +33,7 @@ struct PostgresControl: Equatable {
         let run = pidFile.split(separator: UInt8(ascii: "\n")).prefix(3)
         (timeline, checkpoint, self.segmentBytes) = (field(48), field(32), Int(segmentBytes))
         // PostgreSQL stores 1234567.0 to check its float format. Here it verifies that the fields are at the expected offsets.
-        guard field(208) == 1_234_567.0 as Double, state == PostgresControl.inProduction, level > 0,
+        guard field(208) == 1_234_567.0 as Double, state == PostgresControlData.inProduction, level > 0,
             pageBytes == PostgresLog.pageBytes, segmentBytes.nonzeroBitCount == 1,
             (1 << 20...1 << 30).contains(segmentBytes), (0..<1 << 60).contains(checkpoint), run.count == 3
         else { return nil }
@@ -54,7 +54,7 @@ struct PostgresControl: Equatable {
 struct PostgresLog {
     static let pageBytes = 8_192
 
-    let control: PostgresControl
+    let control: PostgresControlData
     /// Opens a segment by its number.
     let segment: (Int) -> SnapshotFile?
 
@@ -66,12 +66,12 @@ struct PostgresLog {
     }
 
     /// Returns the position of the written page that follows `position`, or nil at the end of the log.
-    private func page(after position: Int) -> Int? {
+    private func nextPagePosition(after position: Int) -> Int? {
         let next = position + PostgresLog.pageBytes
         let nextSegment = (position / control.segmentBytes + 1) * control.segmentBytes
-        if isWritten(next) { return next }
+        if isPageWritten(at: next) { return next }
         // Check `next` again before skipping to the next segment, because the current segment may have been filled meanwhile.
-        return !isWritten(nextSegment) ? nil : isWritten(next) ? next : nextSegment
+        return !isPageWritten(at: nextSegment) ? nil : isPageWritten(at: next) ? next : nextSegment
     }
 
     private func read(_ count: Int, at position: Int) -> [UInt8] {
@@ -79,15 +79,15 @@ struct PostgresLog {
             ?? []
     }
 
-    private func isWritten(_ position: Int) -> Bool {
+    private func isPageWritten(at position: Int) -> Bool {
         PostgresLog.position(of: read(16, at: position)) == position
     }
 
     /// The position of the last page, or nil if the page of the last checkpoint is missing.
     var lastPagePosition: Int? {
         var position = control.checkpoint - control.checkpoint % PostgresLog.pageBytes
-        guard isWritten(position) else { return nil }
-        while let next = page(after: position) { position = next }
+        guard isPageWritten(at: position) else { return nil }
+        while let next = nextPagePosition(after: position) { position = next }
         return position
     }
 
@@ -96,7 +96,7 @@ struct PostgresLog {
     /// - Returns: nil if pages are missing because the server has removed or recycled their segment.
     func pages(from start: Int, atMost limit: Int) -> (pages: [[UInt8]], isComplete: Bool)? {
         var positions = [start]
-        while positions.count <= limit, let next = page(after: positions[positions.count - 1]) {
+        while positions.count <= limit, let next = nextPagePosition(after: positions[positions.count - 1]) {
             positions.append(next)
         }
         let isComplete = positions.count <= limit
@@ -104,7 +104,7 @@ struct PostgresLog {
         // Check each segment's first page, because a recycled segment is overwritten from its start and would appear to end early.
         let firstPages = Set(positions.map { $0 - $0 % control.segmentBytes })
         guard zip(pages, positions).allSatisfy({ PostgresLog.position(of: $0) == $1 }),
-            firstPages.allSatisfy(isWritten),
+            firstPages.allSatisfy(isPageWritten),
             // A complete log must reach the last checkpoint. If it doesn't, the next segment is missing.
             !isComplete || positions[positions.count - 1] + PostgresLog.pageBytes > control.checkpoint
         else { return nil }

@@ -5,7 +5,7 @@ import HostClient
 import HostSupport
 
 struct SnapshotPostgresCluster {
-    let control: PostgresControl
+    let control: PostgresControlData
     /// The position of the last page of the cluster's write-ahead log.
     let end: Int
     private let directory: String
@@ -17,29 +17,32 @@ struct SnapshotPostgresCluster {
     /// Returns nil unless the snapshot contains exactly one cluster, whose server was running with a log that can be streamed.
     init?(in directory: String) throws {
         guard SnapshotStore.mayContainPostgresCluster(directory) else { return nil }
-        let index = try SnapshotStore.index(directory + "/index")
+        let index = try SnapshotStore.readIndex(at: directory + "/index")
         let entries = index.entries
-        func child(_ name: String, of parent: Int?) -> Int? {
+        func childEntryIndex(_ name: String, of parent: Int?) -> Int? {
             let bytes = Array(name.utf8)
             return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
         }
-        func open(_ entry: Int?) -> SnapshotFile? {
-            entry.flatMap { try? SnapshotFile(SnapshotStore.file(entries[$0].node, in: directory), O_RDONLY) }
+        func openEntry(_ entry: Int?) -> SnapshotFile? {
+            entry.flatMap {
+                try? SnapshotFile(
+                    SnapshotStore.contentFilePath(ofNode: entries[$0].node, in: directory), O_RDONLY)
+            }
         }
         let name = Array("pg_control".utf8)
         let found = entries.indices.filter { entries[$0].name == name }
         guard found.count == 1, let top = entries[found[0]].parent.flatMap({ entries[$0].parent }),
-            let logDirectory = child("pg_wal", of: top),
+            let logDirectory = childEntryIndex("pg_wal", of: top),
             index.nodes[entries[logDirectory].node]?.type == S_IFDIR,
-            let control = PostgresControl(
-                control: open(found[0])?.readPrefix(PostgresControl.bytesRead) ?? [],
-                pidFile: open(child("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
+            let control = PostgresControlData(
+                control: openEntry(found[0])?.readPrefix(PostgresControlData.bytesRead) ?? [],
+                pidFile: openEntry(childEntryIndex("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
         else { return nil }
         var segments: [Int: SnapshotFile?] = [:]
         let log = PostgresLog(control: control) { number in
             if let known = segments[number] { return known }
             segments = segments.filter { $0.key >= number - 1 }
-            let file = open(child(control.name(ofSegment: number), of: logDirectory))
+            let file = openEntry(childEntryIndex(control.name(ofSegment: number), of: logDirectory))
             segments[number] = .some(file)
             return file
         }
@@ -53,13 +56,13 @@ struct SnapshotPostgresCluster {
     }
 
     /// The name of the volume that holds the cluster, without its namespace.
-    var volume: String { String(decoding: index.volume(ofEntry: controlFile), as: UTF8.self) }
+    var volume: String { String(decoding: index.volumeName(ofEntry: controlFile), as: UTF8.self) }
 
     /// Copies the cluster's volume into a separate snapshot at `target`, which shares no file with this snapshot.
     func duplicate(into target: String) throws -> SnapshotPostgresCluster? {
         let part: SnapshotIndex = index.subset(volumes: [Array(volume.utf8)])
         let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
-            SnapshotStore.file($0, in: directory)
+            SnapshotStore.contentFilePath(ofNode: $0, in: directory)
         }
         try DiskSpace.requireSpace(part.nodes.values.reduce(0) { $0 + $1.size }, at: directory)
         for path in [target, target + "/files"] where mkdir(path, 0o700) < 0 {
@@ -76,9 +79,9 @@ struct SnapshotPostgresCluster {
         return try SnapshotPostgresCluster(in: target)
     }
 
-    func segment(_ number: Int) -> SnapshotFile? {
+    func openSegment(_ number: Int) -> SnapshotFile? {
         entry(ofSegment: number).flatMap {
-            try? SnapshotFile(SnapshotStore.file($0.node, in: directory), O_RDONLY)
+            try? SnapshotFile(SnapshotStore.contentFilePath(ofNode: $0.node, in: directory), O_RDONLY)
         }
     }
 
@@ -89,10 +92,10 @@ struct SnapshotPostgresCluster {
 
     /// Returns the path of a log segment, adding it to the index if necessary. A new segment gets the owner of `pg_control`, and
     /// zeroed hashes, which unpacking doesn't read.
-    mutating func makeSegment(_ number: Int) -> String {
+    mutating func addSegmentIfMissing(_ number: Int) -> String {
         let name = Array(control.name(ofSegment: number).utf8)
         if let entry = entry(ofSegment: number) {
-            return SnapshotStore.file(entry.node, in: directory)
+            return SnapshotStore.contentFilePath(ofNode: entry.node, in: directory)
         }
         var id: UInt64 = 1
         while index.nodes[id] != nil { id += 1 }
@@ -102,11 +105,11 @@ struct SnapshotPostgresCluster {
         index.nodes[id] = node
         index.entries.append(SnapshotIndex.Entry(parent: logDirectory, name: name, node: id))
         // Remove any file with this number that an interrupted transfer has left.
-        unlink(SnapshotStore.file(id, in: directory))
-        return SnapshotStore.file(id, in: directory)
+        unlink(SnapshotStore.contentFilePath(ofNode: id, in: directory))
+        return SnapshotStore.contentFilePath(ofNode: id, in: directory)
     }
 
-    func save() throws {
+    func saveIndex() throws {
         try DiskSpace.syncFile(directory + "/files")
         try KeyFiles.replace(directory + "/index", index.encoded())
     }

@@ -20,7 +20,7 @@ import Workloads
 package struct StoredPostgresLog {
     private struct State {
         /// The position of the last stored log page.
-        var end: LogPosition
+        var end: PostgresLogPosition
         /// The position of the last log page in the snapshot.
         var start: Int
         var segmentBytes: Int
@@ -39,7 +39,7 @@ package struct StoredPostgresLog {
         store = try SnapshotStore(.log, of: volumes, in: paths)
     }
 
-    var position: LogPosition { state?.end ?? LogPosition() }
+    var position: PostgresLogPosition { state?.end ?? PostgresLogPosition() }
 
     private var record: VolumeRecord? {
         VolumeRecords(paths: paths).copyRecords(containing: volumes).first { $0.volumes == volumes }
@@ -48,7 +48,7 @@ package struct StoredPostgresLog {
     private var state: State? {
         guard let bytes = try? FileContent.read(stateFile, atMost: 1_024),
             let fields = try? CBORFields(array: CBOR(canonical: bytes)),
-            let end = try? LogPosition(canonical: fields.bytes(0)),
+            let end = try? PostgresLogPosition(canonical: fields.bytes(0)),
             let start = try? fields.unsigned(1), start <= end.page,
             let size = try? fields.unsigned(2, in: 1...1 << 30)
         else { return nil }
@@ -71,21 +71,22 @@ package struct StoredPostgresLog {
         }
     }
 
-    private func file(ofSegment number: Int) -> String {
-        SnapshotStore.file(UInt64(number), in: store.directory)
+    private func segmentFilePath(_ number: Int) -> String {
+        SnapshotStore.contentFilePath(ofNode: UInt64(number), in: store.directory)
     }
 
     // MARK: Receiving
 
     /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
-    func rebase(after snapshot: VolumeRecord, in directory: String) throws {
+    func rebase(ontoSnapshot snapshot: VolumeRecord, in directory: String) throws {
         var record = snapshot
-        record.lineages = CopyRules.lineages(after: snapshot.lineages, over: self.record?.lineages ?? [:])
+        record.lineages = CopyRules.mergedLineages(
+            after: snapshot.lineages, over: self.record?.lineages ?? [:])
         guard let cluster = try SnapshotPostgresCluster(in: directory) else {
             remove()
             return try VolumeRecords(paths: paths).write(record)
         }
-        var end = LogPosition(
+        var end = PostgresLogPosition(
             identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
         if let former = state(continuing: cluster) {
             end.page = former.end.page
@@ -102,14 +103,14 @@ package struct StoredPostgresLog {
     /// Appends a batch of log pages. Ignores a batch that doesn't start at the current position.
     ///
     /// - Parameter lineages: the home host's lineages. Empty if the batch has nothing new, or comes from an earlier release.
-    func append(_ batch: LogBatch, lineages: [String: VolumeLineage] = [:]) throws {
+    func append(_ batch: PostgresLogBatch, lineages: [String: VolumeLineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
             // Reject the log of a home host whose data was rolled back, because it doesn't continue this copy.
             let continued: [String: VolumeLineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
-            guard CopyRules.mayDelete(continued, beside: lineages) else { return }
+            guard CopyRules.mayDelete(continued, givenRemote: lineages) else { return }
             try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             // Store the lineages even if the batch is ignored, because the home host treats the next response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
@@ -126,16 +127,18 @@ package struct StoredPostgresLog {
                 number == 0 ? position == last : next.contains(position)
             else { throw HostMessage.unexpected }
             let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
-            let file = try written[segment] ?? SnapshotFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
+            let file = try written[segment] ?? SnapshotFile(self.segmentFilePath(segment), O_RDWR | O_CREAT)
             state.end.page = position
-            guard number > 0 || StoredPostgresLog.isLonger(page, than: file, at: offset) else { continue }
+            guard number > 0 || StoredPostgresLog.pageHasMoreData(page, than: file, at: offset) else {
+                continue
+            }
             if written.isEmpty {
                 try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             }
             written[segment] = file
             try file.write(page, at: offset)
         }
-        for segment in written.keys { try DiskSpace.syncFile(file(ofSegment: segment)) }
+        for segment in written.keys { try DiskSpace.syncFile(segmentFilePath(segment)) }
         if !written.isEmpty {
             try DiskSpace.syncFile(store.directory + "/files")
             try save(state)
@@ -146,7 +149,7 @@ package struct StoredPostgresLog {
     }
 
     /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
-    private static func isLonger(_ page: [UInt8], than file: SnapshotFile, at offset: Int) -> Bool {
+    private static func pageHasMoreData(_ page: [UInt8], than file: SnapshotFile, at offset: Int) -> Bool {
         guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
             return true
         }
@@ -156,18 +159,18 @@ package struct StoredPostgresLog {
     // MARK: Applying and removing the log
 
     /// Moves the log into a snapshot that is about to become a volume. Safe to repeat after a crash.
-    func merge(into directory: String) throws {
+    func merge(intoSnapshotAt directory: String) throws {
         if FileStatus(stateFile) != nil, let cluster = try SnapshotPostgresCluster(in: directory),
             let state = state(continuing: cluster)
         {
-            try write(state, into: cluster)
+            try writeLogPages(state, into: cluster)
         }
         remove()
     }
 
     /// If the log has writes newer than the snapshot, applies them to a duplicate of the database's volume, and sets that
     /// duplicate aside.
-    func setAside(besides directory: String, of source: String) throws {
+    func setAsideLaterWrites(snapshotDirectory directory: String, sourceHost source: String) throws {
         defer { remove() }
         guard FileStatus(stateFile) != nil, let original = try SnapshotPostgresCluster(in: directory),
             let state = state(continuing: original), hasWrites(state, beyond: original),
@@ -178,28 +181,29 @@ package struct StoredPostgresLog {
         let draft: String = store.directory + "/later"
         _ = try UserNamespaceCommands.removeTrees([draft])
         guard let cluster = try original.duplicate(into: draft) else { return }
-        try write(state, into: cluster)
-        let place: String = volume.setAsidePath(of: source, suffix: ManagedVolume.laterWritesSuffix, paths)
-        try volume.move("\(try SnapshotUnpacking.unpack(draft))/\(volume.name)", to: place, paths)
+        try writeLogPages(state, into: cluster)
+        let place: String = volume.unusedSetAsidePath(
+            writtenBy: source, suffix: ManagedVolume.laterWritesSuffix, paths)
+        try volume.moveContent("\(try SnapshotUnpacking.unpack(draft))/\(volume.name)", to: place, paths)
     }
 
     private func hasWrites(_ state: State, beyond cluster: SnapshotPostgresCluster) -> Bool {
         guard state.end.page == cluster.end else { return true }
         let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
         guard
-            let page = try? SnapshotFile(file(ofSegment: number), O_RDONLY).read(
+            let page = try? SnapshotFile(segmentFilePath(number), O_RDONLY).read(
                 PostgresLog.pageBytes, at: offset),
-            PostgresLog.position(of: page) == cluster.end, let held = cluster.segment(number)
+            PostgresLog.position(of: page) == cluster.end, let held = cluster.openSegment(number)
         else { return false }
-        return StoredPostgresLog.isLonger(page, than: held, at: offset)
+        return StoredPostgresLog.pageHasMoreData(page, than: held, at: offset)
     }
 
-    private func write(_ state: State, into original: SnapshotPostgresCluster) throws {
+    private func writeLogPages(_ state: State, into original: SnapshotPostgresCluster) throws {
         var cluster: SnapshotPostgresCluster = original
         let size = state.segmentBytes
         for number in state.start / size...state.end.page / size {
-            guard let source = try? SnapshotFile(file(ofSegment: number), O_RDONLY) else { continue }
-            let path = cluster.makeSegment(number)
+            guard let source = try? SnapshotFile(segmentFilePath(number), O_RDONLY) else { continue }
+            let path = cluster.addSegmentIfMissing(number)
             let target = try SnapshotFile(path, O_RDWR | O_CREAT)
             try target.resize(size)
             let first = max(state.start, number * size)
@@ -208,13 +212,13 @@ package struct StoredPostgresLog {
                 guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
                     PostgresLog.position(of: page) == position,
                     position < state.end.page
-                        || StoredPostgresLog.isLonger(page, than: target, at: position % size)
+                        || StoredPostgresLog.pageHasMoreData(page, than: target, at: position % size)
                 else { continue }
                 try target.write(page, at: position % size)
             }
             try DiskSpace.syncFile(path)
         }
-        try cluster.save()
+        try cluster.saveIndex()
     }
 
     func remove() {
@@ -225,10 +229,12 @@ package struct StoredPostgresLog {
     // MARK: Streaming from the home host
 
     /// Receives log batches from the copy's source host until that host disconnects.
-    package static func receive(_ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths)
+    package static func receiveLogStream(
+        _ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths
+    )
         throws
     {
-        var batch: LogBatch?
+        var batch: PostgresLogBatch?
         var lineages: [String: VolumeLineage] = [:]
         while true {
             do {
@@ -243,8 +249,8 @@ package struct StoredPostgresLog {
                 if let batch { try log.append(batch, lineages: lineages) }
                 try link.send(.bytes(log.position.encoded()))
             }
-            guard let bytes = try? link.receive(atMost: LogBatch.bytesMaximum) else { return }
-            batch = try LogBatch(canonical: bytes)
+            guard let bytes = try? link.receive(atMost: PostgresLogBatch.bytesMaximum) else { return }
+            batch = try PostgresLogBatch(canonical: bytes)
             guard hasLineages else { continue }
             lineages = try [String: VolumeLineage](
                 CBORFields(array: CBOR(canonical: try link.receive(atMost: 1 << 20))), 0)

@@ -14,21 +14,22 @@ extension FileArchive {
     /// Returns the reason why `directory` can't be archived, or nil if it can. Reads no file contents.
     package static func archivingProblem(in directory: String) -> String? {
         guard FileStatus(directory) != nil else { return nil }
-        do { _ = try list(directory) } catch { return error.what }
+        do { _ = try listRecursively(directory) } catch { return error.what }
         return nil
     }
 
     package init(directory: String) throws(CommandError) {
         self.init(
-            try FileArchive.list(directory).map { (path, status) throws(CommandError) in
+            try FileArchive.listRecursively(directory).map { (path, status) throws(CommandError) in
                 try Entry(at: "\(directory)/\(path)", as: path, status)
             })
     }
 
     /// Lists the directory recursively. Throws as soon as a count or size limit is exceeded, so that huge directories fail fast.
-    private static func list(_ top: String) throws(CommandError) -> [(path: String, status: stat)] {
-        func refusal(_ reason: String) -> CommandError { CommandError(reason, fix: "see mesh plan") }
-        guard access(top, R_OK | X_OK) == 0 else { throw refusal("it can't be read") }
+    private static func listRecursively(_ top: String) throws(CommandError) -> [(path: String, status: stat)]
+    {
+        func archivingError(_ reason: String) -> CommandError { CommandError(reason, fix: "see mesh plan") }
+        guard access(top, R_OK | X_OK) == 0 else { throw archivingError("it can't be read") }
         var (found, open, bytes): ([(String, stat)], [String], Int) = ([], [""], 0)
         while let parent = open.popLast() {
             for name in FileBytes.entryNames(inDirectory: "\(top)/\(parent)")
@@ -40,19 +41,19 @@ extension FileArchive {
                 guard isThere,
                     type == S_IFLNK || access("\(top)/\(path)", type == S_IFDIR ? R_OK | X_OK : R_OK) == 0
                 else {
-                    throw refusal("\(path) in it can't be read")
+                    throw archivingError("\(path) in it can't be read")
                 }
                 guard [S_IFREG, S_IFDIR, S_IFLNK].contains(type) else {
-                    throw refusal("\(path) in it is a socket, a pipe or a device")
+                    throw archivingError("\(path) in it is a socket, a pipe or a device")
                 }
                 if type == S_IFDIR { open.append(path + "/") }
                 if type == S_IFREG { bytes += Int(status.st_size) }
                 found.append((path, status))
                 guard found.count <= Limits.projectFilesMaximum else {
-                    throw refusal("it has more than \(Limits.projectFilesMaximum) files")
+                    throw archivingError("it has more than \(Limits.projectFilesMaximum) files")
                 }
                 guard bytes <= Limits.projectBytesMaximum else {
-                    throw refusal("it has more than \(Limits.projectBytesMaximum >> 20) MiB")
+                    throw archivingError("it has more than \(Limits.projectBytesMaximum >> 20) MiB")
                 }
             }
         }
@@ -63,7 +64,7 @@ extension FileArchive {
     /// nothing is written through a link.
     ///
     /// - Parameter keepsModes: whether to preserve the write permissions of the group and of others.
-    package static func write(_ entries: [Entry], into top: String, keepsModes: Bool = false)
+    package static func extract(_ entries: [Entry], into top: String, keepsModes: Bool = false)
         throws(FileError)
     {
         let mask: mode_t = umask(0o022)

@@ -28,7 +28,7 @@ package struct FileArchive: Equatable {
     }
 
     /// Metadata about the `mesh apply` command whose files the archive contains.
-    package struct Source: Equatable {
+    package struct ApplyMetadata: Equatable {
         /// The applied workloads. Only a host that may operate all of them receives the archive.
         package var workloads: [String] = []
         /// The project's directory relative to the archive's root, or empty for the root itself.
@@ -46,9 +46,9 @@ package struct FileArchive: Equatable {
 
     package var entries: [Entry]
     /// The metadata of the apply, or nil in the archive of a mounted directory.
-    package var source: Source?
+    package var source: ApplyMetadata?
 
-    package init(_ entries: [Entry], source: Source? = nil) {
+    package init(_ entries: [Entry], source: ApplyMetadata? = nil) {
         self.entries = entries.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         self.source = source
     }
@@ -82,7 +82,7 @@ package struct FileArchive: Equatable {
         }
         guard fields[1] != .null else { return }
         let row = try CBORFields(array: fields[1], of: "applied files", atLeast: 5)
-        var facts = Source()
+        var facts = ApplyMetadata()
         (facts.workloads, facts.directory, facts.arguments) = try (row.texts(0), row.text(1), row.texts(2))
         (facts.fixedPaths, facts.salt) = try (row.texts(3), row.bytes(4))
         try row.require(facts.directory.isEmpty || facts.directory.isPlainRelativePath, "directory")

@@ -18,7 +18,7 @@ package final class MoveSnapshotSource {
     /// Takes the move's next snapshot.
     ///
     /// - Parameter all: all the group's volumes, including those that don't exist yet.
-    func snapshot(of volumes: [String], among all: [String], tries: Int, _ paths: MeshPaths) throws
+    func takeSnapshot(of volumes: [String], groupVolumes all: [String], tries: Int, _ paths: MeshPaths) throws
         -> Snapshot?
     {
         if live == nil, let own = try? SnapshotStore(.own, of: all, in: paths) {

@@ -16,7 +16,7 @@ import Workloads
 
 struct ProgramPause {
     /// Returns the usable time of a pause limited to `seconds`, which reserves 100 ms for the programs to resume.
-    static func milliseconds(within seconds: Int) -> Int { seconds * 1_000 - 100 }
+    static func usableMilliseconds(limitSeconds seconds: Int) -> Int { seconds * 1_000 - 100 }
 
     /// The kernel functions in which the parent of a `vfork` waits, depending on the kernel's version and build.
     private static let vforkFunctions: Set<String> = ["kernel_clone", "_do_fork", "wait_for_vfork_done"]
@@ -38,7 +38,9 @@ struct ProgramPause {
         }
         let (own, other) = try FramedStream.pair()
         (stream, deadline) = (
-            own, MonotonicTime.millisecondsExcludingSuspend() + ProgramPause.milliseconds(within: seconds)
+            own,
+            MonotonicTime.millisecondsExcludingSuspend()
+                + ProgramPause.usableMilliseconds(limitSeconds: seconds)
         )
         marks = seconds > 1 ? writers.launches.map(paths.pauseMarkerFile) : []
         holder = WorkerProcess.start(nil) { [deadline, marks] in

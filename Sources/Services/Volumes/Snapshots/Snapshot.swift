@@ -49,7 +49,7 @@ struct Snapshot {
             worker.pauseSeconds = VolumeWriters(of: volumes, in: paths).pauseSeconds(paths)
             if store.purpose == .live {
                 (liveReader, isUnchanged) = (worker, false)
-                isDraft = try !takeUnpaused(volumes, worker, paths)
+                isDraft = try !scanWithoutPause(volumes, worker, paths)
                 isWhole = true
             }
             for number in 0..<tries where !isWhole {
@@ -60,7 +60,7 @@ struct Snapshot {
             // Run another pass, because an interrupted pass leaves an index that doesn't match the files. After a predicted
             // overrun, no pass was interrupted.
             if !isWhole, overrun == nil { _ = try worker.runPass(VolumeWriters(of: volumes, in: paths)) }
-            try worker.save()
+            try worker.saveSnapshot()
             obstacle = worker.obstacle
         } catch {
             // Remove the snapshot on failure, because it may be what is filling the disk.
@@ -76,7 +76,8 @@ struct Snapshot {
     }
 
     /// Scans the volumes without pausing. Returns true if the result is consistent, because no program wrote during the scan.
-    private mutating func takeUnpaused(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws
+    private mutating func scanWithoutPause(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths)
+        throws
         -> Bool
     {
         for _ in 0..<5 {
@@ -107,10 +108,10 @@ struct Snapshot {
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
-        return try writers.withPauseLock { try takePaused(volumes, writers, worker, paths) }
+        return try writers.withPauseLock { try scanWhilePaused(volumes, writers, worker, paths) }
     }
 
-    private mutating func takePaused(
+    private mutating func scanWhilePaused(
         _ volumes: [String], _ writers: VolumeWriters, _ worker: ScanSession, _ paths: MeshPaths
     ) throws -> Bool {
         let begin = MonotonicTime.millisecondsExcludingSuspend()

@@ -49,16 +49,18 @@ package final class SnapshotStore {
 
     package static func directory(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
         let above = purpose == .live ? paths.runtime : paths.snapshotsDirectory
-        return "\(above)/\(purpose.rawValue)-\(VolumeRecord.key(of: volumes))"
+        return "\(above)/\(purpose.rawValue)-\(VolumeRecord.shortHash(of: volumes))"
     }
 
-    static func file(_ node: UInt64, in directory: String) -> String { "\(directory)/files/\(node)" }
+    static func contentFilePath(ofNode node: UInt64, in directory: String) -> String {
+        "\(directory)/files/\(node)"
+    }
 
     /// Reads the complete index, from either the paged format or the single file that 0.2.0 wrote.
-    static func index(_ path: String) throws -> SnapshotIndex {
+    static func readIndex(at path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         do {
-            guard IndexRoot.isRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
+            guard IndexRoot.isEncodedRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
             return try PagedIndex(IndexRoot(canonical: bytes), in: FilePath.directory(of: path))
                 .unpagedIndex()
         } catch let error where error is CBORError || error is PagedIndex.CorruptionError {
@@ -68,7 +70,9 @@ package final class SnapshotStore {
 
     /// Returns false if the snapshot has no file named `pg_control`, and so no PostgreSQL cluster. Reads only the index's root.
     static func mayContainPostgresCluster(_ directory: String) -> Bool {
-        guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isRoot(bytes) else { return true }
+        guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isEncodedRoot(bytes) else {
+            return true
+        }
         return (try? IndexRoot(canonical: bytes))?.controlFiles != 0
     }
 

@@ -21,7 +21,7 @@ enum SnapshotUnpacking {
             into: directory)
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot unpack the snapshot: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                "cannot unpack the snapshot: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
                 fix: "check free disk space, and run mesh check to verify this user's subordinate ids")
         }
         if run.output != syncedReport { try DiskSpace.syncFileSystem(directory) }
@@ -30,8 +30,8 @@ enum SnapshotUnpacking {
 
     /// Creates the tree, running with the images' user ids. Every entry is newly created, so that no path passes through a
     /// symbolic link.
-    static func run(_ directory: String) throws {
-        let index = try SnapshotStore.index(directory + "/index")
+    static func createTree(_ directory: String) throws {
+        let index = try SnapshotStore.readIndex(at: directory + "/index")
         let top = Array((directory + "/tree").utf8)
         var paths: [[UInt8]] = []
         for entry in index.entries {
@@ -42,9 +42,9 @@ enum SnapshotUnpacking {
                 case S_IFDIR: mkdir(path, 0o700)
                 case S_IFLNK: symlink(node.content.nulTerminated, path)
                 case S_IFIFO: mkfifo(path, 0o600)
-                default: link(SnapshotStore.file(entry.node, in: directory), path)
+                default: link(SnapshotStore.contentFilePath(ofNode: entry.node, in: directory), path)
                 }
-            try check(result, entry)
+            try throwIfFailed(result, entry)
         }
         for (entry, path) in zip(index.entries, paths).reversed() {
             if let node = index.nodes[entry.node] { try applyMetadata(path.nulTerminated, as: node, entry) }
@@ -53,13 +53,13 @@ enum SnapshotUnpacking {
         // can't be opened for syncing, the parent process syncs the whole file system instead.
         if paths.count <= singleSyncsMaximum,
             index.nodes.values.allSatisfy({ $0.isFile || $0.type == S_IFDIR }),
-            paths.allSatisfy(sync)
+            paths.allSatisfy(syncEntry)
         {
             _ = FileBytes.write(syncedReport, to: STDOUT_FILENO)
         }
     }
 
-    private static func sync(_ path: [UInt8]) -> Bool {
+    private static func syncEntry(_ path: [UInt8]) -> Bool {
         let file: Int32 = open(path.nulTerminated, O_RDONLY | O_NOFOLLOW)
         guard file >= 0 else { return false }
         defer { close(file) }
@@ -71,13 +71,13 @@ enum SnapshotUnpacking {
     )
         throws
     {
-        try check(lchown(path, node.user, node.group), entry)
-        if node.type != S_IFLNK { try check(chmod(path, node.mode & 0o7777), entry) }
+        try throwIfFailed(lchown(path, node.user, node.group), entry)
+        if node.type != S_IFLNK { try throwIfFailed(chmod(path, node.mode & 0o7777), entry) }
         for attribute in node.attributes {
             let result = mesh_set_attribute(
                 path, attribute.name.nulTerminated, attribute.value, attribute.value.count)
             // Ignore file systems that don't support extended attributes, as tar does.
-            if result < 0, errno != ENOTSUP { try check(result, entry) }
+            if result < 0, errno != ENOTSUP { try throwIfFailed(result, entry) }
         }
         let (seconds, rest) = Int(truncatingIfNeeded: node.modified).quotientAndRemainder(
             dividingBy: 1_000_000_000)
@@ -85,10 +85,10 @@ enum SnapshotUnpacking {
             rest < 0
             ? timespec(tv_sec: seconds - 1, tv_nsec: rest + 1_000_000_000)
             : timespec(tv_sec: seconds, tv_nsec: rest)
-        try check(utimensat(AT_FDCWD, path, [time, time], AT_SYMLINK_NOFOLLOW), entry)
+        try throwIfFailed(utimensat(AT_FDCWD, path, [time, time], AT_SYMLINK_NOFOLLOW), entry)
     }
 
-    private static func check(_ result: Int32, _ entry: SnapshotIndex.Entry) throws {
+    private static func throwIfFailed(_ result: Int32, _ entry: SnapshotIndex.Entry) throws {
         guard result < 0 else { return }
         let reason = errorText(errno)
         throw CommandError("\(String(decoding: entry.name, as: UTF8.self)): \(reason)", fix: "")

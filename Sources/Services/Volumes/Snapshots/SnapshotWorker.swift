@@ -47,15 +47,15 @@ package final class SnapshotWorker {
 
     // MARK: Worker process entry points
 
-    package static func run(_ words: [String]) -> Never {
+    package static func runSubcommand(_ words: [String]) -> Never {
         Confinement.logFailures(Confinement.confineVolumeFilesProcess())
-        exit(perform(words))
+        exit(performTask(words))
     }
 
     /// Performs the task that `words` specify, and returns the exit code.
-    package static func perform(_ words: [String]) -> Int32 {
+    package static func performTask(_ words: [String]) -> Int32 {
         do {
-            if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
+            if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.createTree(words[1]) }
             if words.count > 2, let mode = ScanServer.Mode(rawValue: words[0]) {
                 let roots = stride(from: 3, to: words.count, by: 2).map {
                     SnapshotRoot(name: words[$0 - 1], path: words[$0])
@@ -65,8 +65,10 @@ package final class SnapshotWorker {
             if words.count > 2, words[0] == "scan" {
                 ScanServer.serveLegacyAgent(words[1], Array(words[2...]))
             }
-            if words.count == 3, words[0] == "edit" { try EditWriter.serve(words[1], aside: words[2]) }
-            if words.first == "log" { try LivePostgresCluster.serve(Array(words[1...])) }
+            if words.count == 3, words[0] == "edit" {
+                try EditWriter.runWorker(words[1], setAsideDirectory: words[2])
+            }
+            if words.first == "log" { try LivePostgresCluster.runWorker(Array(words[1...])) }
             return 0
         } catch {
             StandardError.write(CommandError(error).what + "\n")

@@ -87,14 +87,14 @@ package struct VolumeWriters: Equatable {
         var found: [pid_t] = []
         for launch in launches {
             var rest = VolumeWriters.children(of: launch).filter { child in
-                VolumeWriters.lines("\(child)/status").contains {
+                VolumeWriters.readProcFileLines("\(child)/status").contains {
                     $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
                 }
             }
             // Use command lines to recognize mesh's own processes: the launcher, its init, and their forks that haven't called exec.
-            let own = ([launch] + rest).map { VolumeWriters.read("\($0)/cmdline") }
+            let own = ([launch] + rest).map { VolumeWriters.readProcFile("\($0)/cmdline") }
             while let process = rest.popLast() {
-                if !own.contains(VolumeWriters.read("\(process)/cmdline")) { found.append(process) }
+                if !own.contains(VolumeWriters.readProcFile("\(process)/cmdline")) { found.append(process) }
                 rest += VolumeWriters.children(of: process)
             }
         }
@@ -103,10 +103,10 @@ package struct VolumeWriters: Equatable {
 
     /// Returns the inodes of the files that the programs have mapped for writing. Writes through a mapping may not update a
     /// file's times.
-    func mappedFiles() -> Set<UInt64> {
+    func writableMappedInodes() -> Set<UInt64> {
         var inodes: Set<UInt64> = []
         for process in processes() {
-            let maps = VolumeWriters.read("\(process)/maps")
+            let maps = VolumeWriters.readProcFile("\(process)/maps")
             maps.withUnsafeBytes { bytes in
                 guard var next = bytes.baseAddress, case let end = next + bytes.count else { return }
                 // Find shared writable mappings, in lines like `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
@@ -129,24 +129,25 @@ package struct VolumeWriters: Equatable {
 
     /// Returns the thread's state letter as `ps` shows it, or nil if the thread no longer exists.
     static func state(of thread: pid_t) -> Character? {
-        let line = read("\(thread)/stat").prefix(64)
+        let line = readProcFile("\(thread)/stat").prefix(64)
         guard let end = line.lastIndex(of: UInt8(ascii: ")")), end + 2 < line.count else { return nil }
         return Character(UnicodeScalar(line[end + 2]))
     }
 
     private static func children(of process: pid_t) -> [pid_t] {
         threads(of: process).flatMap { thread in
-            lines("\(process)/task/\(thread)/children").flatMap { $0.split(separator: " ") }.compactMap {
-                pid_t($0)
-            }
+            readProcFileLines("\(process)/task/\(thread)/children").flatMap { $0.split(separator: " ") }
+                .compactMap {
+                    pid_t($0)
+                }
         }
     }
 
-    private static func lines(_ file: String) -> [Substring] {
-        String(decoding: read(file), as: UTF8.self).split(separator: "\n")
+    private static func readProcFileLines(_ file: String) -> [Substring] {
+        String(decoding: readProcFile(file), as: UTF8.self).split(separator: "\n")
     }
 
-    private static func read(_ file: String) -> [UInt8] {
+    private static func readProcFile(_ file: String) -> [UInt8] {
         (try? FileContent.read("/proc/" + file, atMost: 64 << 20)) ?? []
     }
 }

@@ -255,7 +255,9 @@ extension DomainWorld {
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             after = after.filter { $0.workload != spec.workload } + [work]
         }
-        guard VolumeSplit.all(in: works).isEmpty, let split = VolumeSplit.all(in: after).first else { return }
+        guard VolumeHomeConflict.conflicts(in: works).isEmpty,
+            let split = VolumeHomeConflict.conflicts(in: after).first
+        else { return }
         fail(.oneHome, "an apply gives \(split.volume) the homes \(split.hosts)")
     }
 

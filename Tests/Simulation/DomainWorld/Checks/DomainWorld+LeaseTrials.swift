@@ -62,7 +62,7 @@ extension DomainWorld {
             return fail(.forecastHolds, "no host of the majority takes over from \(home.name)")
         }
         // A home that had already missed a voter drops it. Two voters are then half of them, which lets the rest continue.
-        let view: VolumeView = home.view
+        let view: DomainVolumeView = home.view
         guard scenario.names.allSatisfy({ view.list.lease(of: $0, view.hosts)?.voters.hosts.count == 5 })
         else {
             return

@@ -31,7 +31,7 @@ extension DomainWorld {
         else { return [:] }
         var found: [WorkloadName: PlacementOrder] = [:]
         for name in group.members.map(\.spec.workload)
-        where !group.part(with: volume).workloads.contains("\(name)") {
+        where !group.subgroup(containingVolume: volume).workloads.contains("\(name)") {
             if let order = host.order(of: name), order.isPause { found[name] = order }
         }
         return found

@@ -118,16 +118,18 @@ extension DomainWorld {
         -> SimulatedProcess
     {
         let waiting: [VolumeGroup] = insists ? host.groups.filter { $0.home == name } : []
-        let view: VolumeView = host.view
-        let copies: [VolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
-        let ages: [String?] = copies.map { all in all.newestOnLiveHost(but: name).map(all.acceptAgeArgument) }
+        let view: DomainVolumeView = host.view
+        let copies: [RankedVolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
+        let ages: [String?] = copies.map { all in
+            all.newestOnLiveHost(excluding: name).map(all.acceptAgeArgument)
+        }
         let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
         if !view.isAlive(name) { ledger.declaredOff.insert(name) }
         return type("hosts drain \(name) --off", as: .lostHome, on: host) { hosts in
             let lost = try LostHostFailover(
                 name, empty: pairs.filter { $0.0 == nil }.map(\.1),
                 accepted: pairs.compactMap { age, workload in age.map { ($0, workload) } }, hosts)
-            UserNotices.send(try lost.declareLost(isConfirmed: confirms, hosts).failures)
+            UserNotices.send(try lost.declareHostLost(isConfirmed: confirms, hosts).failures)
         }
     }
 
@@ -159,7 +161,7 @@ extension DomainWorld {
     func move(_ volume: String, to target: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
-            guard group.copyCandidates(among: try hosts.allHosts()).contains(target) else { return }
+            guard group.copyCandidateHosts(in: try hosts.allHosts()).contains(target) else { return }
             UserNotices.send(try GroupMove(group, to: target, hosts).perform().text)
         }
     }
@@ -169,7 +171,7 @@ extension DomainWorld {
         type("volume accept \(volume)", as: .acceptance, on: host) { [unowned self] hosts in
             let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
             guard try BlockedVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
-            try VolumeRecovery.accept(group, hosts)
+            try VolumeRecovery.acceptBlockedVolumes(group, hosts)
             count(.acceptance)
         }
     }

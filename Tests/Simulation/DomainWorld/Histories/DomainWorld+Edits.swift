@@ -83,11 +83,12 @@ extension DomainWorld {
     func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
         type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) {
             [unowned self] _ in
-            let bind: RelocatedBindMount = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths).bind(
-                in: DomainScenario.bindPath)
+            let bind: RelocatedBindMount = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths)
+                .bindMount(
+                    in: DomainScenario.bindPath)
             let edits = BindEdits(bind, DomainWorld.paths)
-            if overwrites { return try edits.overwrite() }
-            if try !edits.discardBlocked().isEmpty { count(.editDiscarded) }
+            if overwrites { return try edits.deliverOverwritingConflicts() }
+            if try !edits.discardBlockedEdits().isEmpty { count(.editDiscarded) }
         }
     }
 }

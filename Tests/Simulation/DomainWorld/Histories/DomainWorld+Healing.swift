@@ -160,7 +160,7 @@ extension DomainWorld {
             let copies: [String] = host.copyRecords(of: volumes).map {
                 "a copy of epoch \($0.epoch)"
             }
-            let view: VolumeView = host.view
+            let view: DomainVolumeView = host.view
             let leases: [String] = host.works.filter { $0.homeHost == host.name }.compactMap { work in
                 view.list.lease(of: work.workload, view.hosts).map { "a lease that is \($0.verdict)" }
             }

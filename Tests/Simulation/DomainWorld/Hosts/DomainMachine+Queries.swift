@@ -38,7 +38,7 @@ extension DomainMachine {
     }
 
     var groups: [VolumeGroup] {
-        VolumeGroup.all(
+        VolumeGroup.groups(
             of: works.compactMap { work in
                 guard case .run(let spec, let isStopped, let turn)? = order(of: work.workload)?.subject
                 else { return nil }
@@ -47,14 +47,15 @@ extension DomainMachine {
     }
 
     /// The domain as a user sees it on this host.
-    var view: VolumeView {
-        var hosts: [ViewedHost] = []
+    var view: DomainVolumeView {
+        var hosts: [HostStatusAndLiveness] = []
         if case .hosts(let all)? = ask(.hosts) {
             hosts = all.map {
-                ViewedHost(hostStatus: try! HostStatus(canonical: $0.hostStatus), isAlive: $0.isAlive)
+                HostStatusAndLiveness(
+                    hostStatus: try! HostStatus(canonical: $0.hostStatus), isAlive: $0.isAlive)
             }
         }
-        return VolumeView(placed, hosts: hosts, seen: disks.seen, now: world.wallSeconds)
+        return DomainVolumeView(placed, hosts: hosts, seen: disks.seen, now: world.wallSeconds)
     }
 
     // MARK: Records

@@ -63,7 +63,7 @@ extension DomainWorld {
         }
         let clock: MonotonicTime = defect == .neverRetries ? MonotonicTime(nanoseconds: 0) : scheduleTime
         guard kind != .takeover || defect != .neverTakesOver,
-            state.schedule.begin(
+            state.schedule.beginIfDue(
                 job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: clock)
         else { return }
         trace(host, "starts \(job.subject)")
@@ -73,7 +73,7 @@ extension DomainWorld {
         agent.adopt(process)
         process.atEnd.append { [unowned self, unowned process] in
             guard !process.isKilled else { return }
-            state.schedule.end(job.key, hasSucceeded: process.exitCode == 0, at: scheduleTime)
+            state.schedule.recordCompletion(job.key, hasSucceeded: process.exitCode == 0, at: scheduleTime)
             state.hasFinishedJob = true
         }
     }

@@ -41,9 +41,9 @@ extension SimulatedProcess {
                 guard (try? removeTree(last + "/tree")) != nil, mkdir(last + "/tree", 0o700) == 0 else {
                     return 1
                 }
-                return SnapshotWorker.perform(["unpack", last])
+                return SnapshotWorker.performTask(["unpack", last])
             }
-        // This is the script of `OriginDirectory`.
+        // This is the script of `BindMountOriginDirectory`.
         case "sh":
             let paths: [String] = words.suffix(3)
             return { [self] in
@@ -53,7 +53,7 @@ extension SimulatedProcess {
             return { [world] in (try? SimulatedRestic(world, Array(words)).run(on: operands)) == nil ? 1 : 0 }
         default:
             precondition(words.dropFirst().first == SnapshotWorker.subcommand, "\(given) is no known program")
-            return { SnapshotWorker.perform(Array(words.dropFirst(2))) }
+            return { SnapshotWorker.performTask(Array(words.dropFirst(2))) }
         }
     }
 

@@ -53,23 +53,24 @@ struct CopyRulesTests {
     func log() {
         let later: VolumeLineage = held.offered(to: "b")
         #expect(CopyRules.verdict(on: .copy(held), over: .copy(later)) == .replace)
-        #expect(CopyRules.lineages(after: ["v": held], over: ["v": later]) == ["v": later])
-        #expect(CopyRules.lineages(after: ["v": later], over: ["v": held]) == ["v": later])
+        #expect(CopyRules.mergedLineages(after: ["v": held], over: ["v": later]) == ["v": later])
+        #expect(CopyRules.mergedLineages(after: ["v": later], over: ["v": held]) == ["v": later])
         let far: VolumeLineage = (0...Limits.lineageOffersMaximum).reduce(later) { lineage, _ in
             lineage.offered(to: "b")
         }
-        #expect(CopyRules.lineages(after: ["v": later], over: ["v": far]) == ["v": far])
+        #expect(CopyRules.mergedLineages(after: ["v": later], over: ["v": far]) == ["v": far])
         let other: VolumeLineage = .begun(id: 8)
-        #expect(CopyRules.lineages(after: ["v": other], over: ["v": later, "w": later]) == ["v": other])
+        #expect(
+            CopyRules.mergedLineages(after: ["v": other], over: ["v": later, "w": later]) == ["v": other])
     }
 
     @Test("data is deleted only where each of its volumes has a descendant")
     func deletion() {
         let later: VolumeLineage = held.offered(to: "b")
-        #expect(CopyRules.mayDelete(["v": held], beside: ["v": held]))
-        #expect(CopyRules.mayDelete(["v": held], beside: ["v": later]))
-        #expect(!CopyRules.mayDelete(["v": later], beside: ["v": held]))
-        #expect(!CopyRules.mayDelete(["v": held, "w": held], beside: ["v": later]))
+        #expect(CopyRules.mayDelete(["v": held], givenRemote: ["v": held]))
+        #expect(CopyRules.mayDelete(["v": held], givenRemote: ["v": later]))
+        #expect(!CopyRules.mayDelete(["v": later], givenRemote: ["v": held]))
+        #expect(!CopyRules.mayDelete(["v": held, "w": held], givenRemote: ["v": later]))
     }
 
     @Test("the copy of a volume that has left its group goes only beside a descendant")
@@ -79,7 +80,7 @@ struct CopyRulesTests {
         wider.volumes.append("shop/more")
         func mayDelete(beside copies: [VolumeRecord], atHome: VolumeLineage?) -> Bool {
             CopyRules.mayDelete(
-                .copy(held), after: ["shop/other": .begun(id: 9)], among: [.copy(held)] + copies
+                .copy(held), after: ["shop/other": .begun(id: 9)], localCopies: [.copy(held)] + copies
             ) {
                 atHome.map { ["shop/data": $0] } ?? [:]
             }

@@ -27,13 +27,13 @@ struct HomeChoiceTests {
         var copy: VolumeRecord = .copy(nil, epoch: 1)
         (copy.source, copy.time) = ("c", 101_000)
         if isCopied { former.details.volumeRecords.append(copy) }
-        let hosts = [former, host("c", epoch: 1)].map { ViewedHost(hostStatus: $0, isAlive: true) }
+        let hosts = [former, host("c", epoch: 1)].map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "",
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeHostSelector(VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101))
+            try HomeHostSelector(DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101))
                 .chooseHost(
                     for: HomeGroup([spec]))
                 == "c")

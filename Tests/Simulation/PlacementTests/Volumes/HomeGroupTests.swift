@@ -31,23 +31,24 @@ struct HomeGroupTests {
     }
 
     /// - Parameter stored: the specs whose volumes exist on their homes.
-    private func view(_ ordered: [WorkloadSpec], stored: [WorkloadSpec] = [], own: String = "a") -> VolumeView
+    private func view(_ ordered: [WorkloadSpec], stored: [WorkloadSpec] = [], own: String = "a")
+        -> DomainVolumeView
     {
         var list = PlacedWorkloadList()
         (list.host, list.works) = (own, works(ordered))
         let hosts = Self.names.map { name in
             var status = HostStatus(host: name, begun: 1)
             status.volumes = Set(stored.filter { $0.placement.home == name }.flatMap(\.volumes))
-            return ViewedHost(hostStatus: status, isAlive: true)
+            return HostStatusAndLiveness(hostStatus: status, isAlive: true)
         }
-        return VolumeView(list, hosts: hosts, seen: [:], now: 1)
+        return DomainVolumeView(list, hosts: hosts, seen: [:], now: 1)
     }
 
     private func apply(_ specs: [WorkloadSpec], over ordered: [WorkloadSpec], isStored: Bool = true) throws
         -> [WorkloadSpec]
     {
         let choice = HomeHostSelector(view(ordered, stored: isStored ? ordered : []))
-        var homes = VolumeHomes(standing: works(ordered), applied: specs)
+        var homes = VolumeHomeAssignments(standing: works(ordered), applied: specs)
         var result = ordered.filter { old in !specs.contains { $0.workload == old.workload } }
         for var spec in specs {
             try choice.assignHome(&spec, former: ordered.first { $0.workload == spec.workload }, &homes)
@@ -72,14 +73,15 @@ struct HomeGroupTests {
                         not: Self.names.filter { _ in numbers.below(5) == 0 })
                 }
                 guard let next = try? apply(specs, over: ordered, isStored: numbers.below(2) == 0) else {
-                    let groups = VolumeGroup.all(of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
+                    let groups = VolumeGroup.groups(
+                        of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
                     let isPossible = groups.allSatisfy { group in
                         Self.names.contains { group.meetsConditions(HostStatus(host: $0, begun: 1)) }
                     }
                     #expect(!ordered.isEmpty || !isPossible, "seed \(seed)")
                     continue
                 }
-                #expect(VolumeSplit.all(in: works(next)).isEmpty, "seed \(seed)")
+                #expect(VolumeHomeConflict.conflicts(in: works(next)).isEmpty, "seed \(seed)")
                 #expect(
                     next.allSatisfy {
                         HomeGroup([$0]).meetsConditions(HostStatus(host: $0.placement.home, begun: 1))
@@ -110,31 +112,32 @@ struct HomeGroupTests {
             try spec("db", []), try spec("db", ["other"], on: "a"), try spec("db", ["data"], on: "b"),
         ] {
             let choice = HomeHostSelector(view([later], stored: [try spec("db", ["data"], on: "b"), later]))
-            #expect(try choice.assignHome(returning: [(earlier, later)]).map(\.placement.home) == ["b"])
+            #expect(try choice.assignHomesForRollback([(earlier, later)]).map(\.placement.home) == ["b"])
             #expect(throws: HomeHostSelector.Refusal.self) {
-                try choice.assignHome(returning: [(spec("db", ["data"], not: ["b"], on: "c"), later)])
+                try choice.assignHomesForRollback([(spec("db", ["data"], not: ["b"], on: "c"), later)])
             }
         }
     }
 
     @Test("a majority of the invited hosts decides, once no operator has an earlier release")
     func majority() throws {
-        func hosts(alive: String, generation: UInt64 = 1) throws -> [ViewedHost] {
+        func hosts(alive: String, generation: UInt64 = 1) throws -> [HostStatusAndLiveness] {
             try ["s", "t", "x", "y", "z"].map { name in
                 var status = HostStatus(host: name, begun: 1)
                 status.details.generation = name == "t" ? generation : 1
                 status.details.operates = name < "x" ? ["*/*"] : []
                 let pattern = try IdentityPattern(
                     parsing: name < "x" ? "*/*" : "ci/*", namespace: "default", trustDomain: nil)
-                return ViewedHost(hostStatus: status, isAlive: alive.contains(name), names: [pattern])
+                return HostStatusAndLiveness(
+                    hostStatus: status, isAlive: alive.contains(name), names: [pattern])
             }
         }
         let names = [try WorkloadName(namespace: "p", name: "db")]
-        #expect(try hosts(alive: "st").quorumHosts(on: names).isMajorityAlive)
-        #expect(try !hosts(alive: "st", generation: 0).quorumHosts(on: names).isMajorityAlive)
+        #expect(try hosts(alive: "st").quorumHosts(for: names).isMajorityAlive)
+        #expect(try !hosts(alive: "st", generation: 0).quorumHosts(for: names).isMajorityAlive)
         for (one, other) in [("st", "xyz"), ("sx", "tyz"), ("s", "txyz"), ("sxy", "tz")] {
             #expect(
-                try [one, other].count { try hosts(alive: $0).quorumHosts(on: names).isMajorityAlive } == 1)
+                try [one, other].count { try hosts(alive: $0).quorumHosts(for: names).isMajorityAlive } == 1)
         }
     }
 
@@ -144,7 +147,7 @@ struct HomeGroupTests {
         db.placement.data.copies = 2
         let web = try spec("web", ["data", "uploads"])
         func lost(_ changed: WorkloadSpec...) -> [String] {
-            ProtectionLoss.all(from: [db, web], to: changed).map { "\($0.volume) \($0.isMounted)" }
+            VolumeProtectionLoss.losses(from: [db, web], to: changed).map { "\($0.volume) \($0.isMounted)" }
         }
         #expect(lost(db, web) == [])
         #expect(try lost(spec("web", ["data"])) == ["p/uploads false"])

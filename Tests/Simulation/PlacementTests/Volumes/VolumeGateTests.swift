@@ -19,10 +19,11 @@ struct VolumeGateTests {
     private func gate(
         _ marker: VolumeIdentityMarker?, isEmpty: Bool = false, beside others: [HostStatus] = []
     )
-        -> VolumeGate
+        -> VolumeStartCheck
     {
-        var gate = VolumeGate(sighting: VolumeGate.DirectoryState(marker: marker, isEmpty: isEmpty))
-        gate.others = VolumeReplica.all(of: "shop/data", on: others, besides: "a")
+        var gate = VolumeStartCheck(
+            sighting: VolumeStartCheck.DirectoryState(marker: marker, isEmpty: isEmpty))
+        gate.others = VolumeReplica.replicas(of: "shop/data", on: others, excludingDirectoryOn: "a")
         return gate
     }
 
@@ -40,24 +41,25 @@ struct VolumeGateTests {
         return status
     }
 
-    private func hold(_ gate: VolumeGate, _ record: VolumeLineageRecord?) -> VolumeLineageRecord.StartBlocker?
+    private func hold(_ gate: VolumeStartCheck, _ record: VolumeLineageRecord?) -> VolumeLineageRecord
+        .StartBlocker?
     {
-        gate.examine(record, nonce: 99).hold
+        gate.examineDirectory(record, nonce: 99).hold
     }
 
     @Test("the directory with its marker passes, and its record stays as it is")
     func passes() {
-        #expect(gate(lineage.marker, beside: [holder(lineage)]).examine(stored, nonce: 99) == stored)
+        #expect(gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(stored, nonce: 99) == stored)
     }
 
     @Test("a missing directory waits and names the holder, until it is there again")
     func missing() {
-        var missing: VolumeGate = gate(nil, beside: [holder(lineage)])
+        var missing: VolumeStartCheck = gate(nil, beside: [holder(lineage)])
         missing.sighting = nil
-        let held: VolumeLineageRecord = missing.examine(stored, nonce: 99)
+        let held: VolumeLineageRecord = missing.examineDirectory(stored, nonce: 99)
         #expect(
             held.hold == VolumeLineageRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
-        #expect(gate(lineage.marker).examine(held, nonce: 99) == stored)
+        #expect(gate(lineage.marker).examineDirectory(held, nonce: 99) == stored)
     }
 
     @Test("a directory without a marker, or with another id, waits")
@@ -72,7 +74,7 @@ struct VolumeGateTests {
         marker.point.number -= 1
         #expect(hold(gate(marker), stored)?.reason == .older)
         marker.point.number += 2
-        let record: VolumeLineageRecord = gate(marker).examine(stored, nonce: 99)
+        let record: VolumeLineageRecord = gate(marker).examineDirectory(stored, nonce: 99)
         #expect(record.hold == nil && record.lineage?.point == marker.point)
         marker = lineage.marker
         marker.point.nonce += 1
@@ -83,8 +85,8 @@ struct VolumeGateTests {
         "a new volume begins only where nothing shows an earlier one, and on the machine that its order names"
     )
     func withoutRecord() {
-        let fresh = VolumeGate(sighting: nil)
-        #expect(hold(fresh, nil) == nil && fresh.examine(nil, nonce: 99).lineage?.id == 99)
+        let fresh = VolumeStartCheck(sighting: nil)
+        #expect(hold(fresh, nil) == nil && fresh.examineDirectory(nil, nonce: 99).lineage?.id == 99)
         var (known, copied, other) = (fresh, fresh, fresh)
         known.wasHere = true
         copied.others = gate(nil, beside: [holder(lineage)]).others
@@ -96,7 +98,7 @@ struct VolumeGateTests {
     func lateMount() {
         var former: HostStatus = home(lineage)
         former.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(.missing)
-        var fresh = VolumeGate(sighting: nil)
+        var fresh = VolumeStartCheck(sighting: nil)
         fresh.others = gate(nil, beside: [former]).others
         #expect(hold(fresh, nil) == nil)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
@@ -114,8 +116,10 @@ struct VolumeGateTests {
         waiting.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(reason, host: "b")
         later.details.volumeRecords = [.copy(own, epoch: own.point.epoch)]
         later.details.volumeRecords[0].time += 60_000
-        let hosts = [waiting, holder(lineage), later].map { ViewedHost(hostStatus: $0, isAlive: true) }
-        let view = VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        let hosts = [waiting, holder(lineage), later].map {
+            HostStatusAndLiveness(hostStatus: $0, isAlive: true)
+        }
+        let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
     }
 
@@ -126,14 +130,14 @@ struct VolumeGateTests {
         (restored.details.volumeRecords[0].epoch, restored.details.volumeRecords[0].time) = (1, 60_000)
         plain.details.volumeRecords = [.copy(nil)]
         plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
-        let hosts = [restored, plain].map { ViewedHost(hostStatus: $0, isAlive: true) }
-        let view = VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        let hosts = [restored, plain].map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
+        let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "a")?.host == (isLater ? "d" : "b"))
     }
 
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
-        let record: VolumeLineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)
+        let record: VolumeLineageRecord = gate(nil, beside: [holder(nil)]).examineDirectory(nil, nonce: 99)
         #expect(record.hold == nil && record.markerToWrite?.id == 99)
         #expect(
             hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
@@ -142,18 +146,18 @@ struct VolumeGateTests {
 
     @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
     func lostRecord() {
-        let record: VolumeLineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examine(
+        let record: VolumeLineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(
             nil, nonce: 99)
         #expect(record.hold == nil && record.lineage?.marker == lineage.marker)
     }
 
     @Test("an empty directory that had entries waits, unless its own program was seen to empty it")
     func emptied() {
-        var empty: VolumeGate = gate(lineage.marker, isEmpty: true)
+        var empty: VolumeStartCheck = gate(lineage.marker, isEmpty: true)
         #expect(hold(empty, stored)?.reason == .emptied)
         empty.isInUse = true
-        let spool: VolumeLineageRecord = gate(lineage.marker).examine(
-            empty.examine(stored, nonce: 99), nonce: 99)
+        let spool: VolumeLineageRecord = gate(lineage.marker).examineDirectory(
+            empty.examineDirectory(stored, nonce: 99), nonce: 99)
         empty.isInUse = false
         #expect(spool.isSpool && spool.hadEntries && hold(empty, spool) == nil)
     }
@@ -192,7 +196,7 @@ struct VolumeGateTests {
 
     @Test("a program that proves to be behind runs on")
     func runsOn() {
-        var running: VolumeGate = gate(lineage.marker, beside: [holder(lineage.offered(to: "b"))])
+        var running: VolumeStartCheck = gate(lineage.marker, beside: [holder(lineage.offered(to: "b"))])
         #expect(hold(running, stored)?.reason == .behind)
         running.isInUse = true
         #expect(hold(running, stored) == nil)
@@ -201,10 +205,10 @@ struct VolumeGateTests {
     @Test(
         "an accepted directory replaces the instances up to the epoch that the person saw, and no later one")
     func accepted() {
-        var empty: VolumeGate = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
+        var empty: VolumeStartCheck = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
         empty.epoch = 1
-        let accepted: VolumeLineageRecord = empty.accept(stored, over: 4, nonce: 50)
-        let record: VolumeLineageRecord = empty.examine(accepted, nonce: 99)
+        let accepted: VolumeLineageRecord = empty.recordAcceptingDirectory(stored, highestEpoch: 4, nonce: 50)
+        let record: VolumeLineageRecord = empty.examineDirectory(accepted, nonce: 99)
         #expect(record.hold == nil && record.chosenOver == nil)
         #expect(record.markerToWrite?.id == 50 && record.markerToWrite?.point.epoch == 5)
         #expect(hold(gate(nil, beside: [holder(.begun(epoch: 5))]), accepted)?.reason == .foreign)
@@ -212,9 +216,10 @@ struct VolumeGateTests {
 
     @Test("an adopted copy goes on with its id above the former home's epoch")
     func adopted() {
-        var adopted: VolumeGate = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
+        var adopted: VolumeStartCheck = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
         adopted.epoch = 2
-        let record = adopted.examine(VolumeLineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
+        let record = adopted.examineDirectory(
+            VolumeLineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
         #expect(record.hold == nil && record.lineage?.point.epoch == 2)
         #expect(record.lineage?.descends(from: lineage) == true)
     }

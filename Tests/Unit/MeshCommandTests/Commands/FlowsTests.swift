@@ -88,7 +88,9 @@ import Workloads
         _ = try mesh.write(line, to: name)
         var watch = FlowWatch(paths: mesh.paths, workload: nil)
         func lines() -> String {
-            watch.records().map(Flow.init).map { FlowTable.line($0, seenBy: $0.reporter) }.joined()
+            watch.readNewRecords().map(FlowRecordJSON.init).map {
+                FlowTable.streamingLine($0, seenBy: $0.reporter)
+            }.joined()
         }
         #expect(lines() == "")
         _ = try mesh.write(line + line.prefix(20), to: name)

@@ -25,7 +25,7 @@ import Workloads
     @Test("events tell each difference once")
     func events() throws {
         func actions(_ old: DockerContainer?, _ new: DockerContainer?) -> [String] {
-            DockerEvents.changes(from: old.map { [$0] } ?? [], to: new.map { [$0] } ?? []).map(\.action)
+            DockerEventStream.changes(from: old.map { [$0] } ?? [], to: new.map { [$0] } ?? []).map(\.action)
         }
         let web = try Self.container()
         let failed = try Self.container("web", .restarting, run: 0)
@@ -56,7 +56,8 @@ import Workloads
     func lists(query: String, services: [String]) throws {
         let request = try #require(
             DockerRequest(parsing: Array("GET /containers/json?\(query) HTTP/1.1".utf8)))
-        let list = DockerAPI.list([try Self.container(), try Self.container("job", .exited)], request)
+        let list = DockerAPI.containerListJSON(
+            [try Self.container(), try Self.container("job", .exited)], request)
         #expect(list.list.compactMap { $0["Labels"]["com.docker.compose.service"].text } == services)
     }
 
@@ -96,10 +97,10 @@ import Workloads
             let container = DockerContainer(Slot(name))
             precondition((try? HTTPRequest(item: CBOR(canonical: request.item.encoded()))) == request)
             precondition((try? DockerRequest(item: CBOR(canonical: docker.item.encoded()))) == docker)
-            _ = DockerAPI.list([container], docker)
+            _ = DockerAPI.containerListJSON([container], docker)
             _ = try? DockerLogs(docker, of: container, among: [])
             _ = StatusPageAuthenticator.hasLoopbackHostHeader(request)
-            if case .logs(let workload)? = PageReport("logs", about: request.query["name"]) {
+            if case .logs(let workload)? = StatusPageReport("logs", about: request.query["name"]) {
                 precondition(!"\(workload)".hasPrefix("-") && !"\(workload)".contains("*"))
             }
         }

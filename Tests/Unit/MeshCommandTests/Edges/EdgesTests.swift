@@ -10,8 +10,10 @@ import Testing
 @Suite struct EdgesTests {
     private func table(_ records: [RecordFixture], live: [RecordFixture] = []) -> EdgeTable {
         var table = EdgeTable()
-        for record in records { Array(record.json.utf8).withUnsafeBytes { table.add($0) } }
-        for record in live { Array(record.json.utf8).withUnsafeBytes { table.add($0, isLive: true) } }
+        for record in records { Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0) } }
+        for record in live {
+            Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0, isLive: true) }
+        }
         return table
     }
 
@@ -56,8 +58,9 @@ import Testing
             RecordFixture(source: "spiffe://d/ns/x/w/client"),
         ]).sorted
         #expect(
-            edges.map { Edge.name($0.source) } == Array(repeating: "default/client", count: 3) + ["x/client"])
-        #expect(edges.map { Edge.name($0.destination) }.first == "192.0.2.7")
+            edges.map { ConnectionEdge.displayName(ofIdentity: $0.source) } == Array(
+                repeating: "default/client", count: 3) + ["x/client"])
+        #expect(edges.map { ConnectionEdge.displayName(ofIdentity: $0.destination) }.first == "192.0.2.7")
         #expect(edges.map(\.isOutside) == [true, false, false, false])
     }
 
@@ -75,7 +78,7 @@ import Testing
         record.source = "a"
         var table = EdgeTable()
         for text in ["", "{}", "no", #"{"time":"}"#, #"{"time":"a","event":"#] {
-            Array(text.utf8).withUnsafeBytes { table.add($0) }
+            Array(text.utf8).withUnsafeBytes { table.addRecordLine($0) }
         }
         #expect(table.unreadable == 5 && table.sorted.isEmpty)
         record.sent = Int.max
@@ -89,7 +92,7 @@ import Testing
         for port in 0...EdgeTable.edgesMaximum {
             var record = RecordFixture()
             record.port = port
-            Array(record.json.utf8).withUnsafeBytes { table.add($0) }
+            Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0) }
             #expect(table.omitted == (port < EdgeTable.edgesMaximum ? 0 : 1))
         }
         #expect(table.sorted.count == EdgeTable.edgesMaximum)

@@ -27,8 +27,8 @@ struct VolumeCopiesTests {
 
     private func copies(
         _ hosts: [(HostStatus, Bool)], former: [HostStatus] = [], seen: [String: Int] = [:], home: String = ""
-    ) -> VolumeCopies {
-        VolumeCopies(
+    ) -> RankedVolumeCopies {
+        RankedVolumeCopies(
             of: ["shop/data"], users: [database],
             on: hosts.map { DomainHosts.Host(hostStatus: $0.0, isAlive: $0.1) } + [
                 DomainHosts.Host(hostStatus: HostStatus(host: "empty", begun: 1), isAlive: true)
@@ -46,9 +46,9 @@ struct VolumeCopiesTests {
             [(hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 80_000, runs: true), false)],
             seen: ["b": 99_000])
         #expect(dead.all.map(\.host) == ["b", "a"] && dead.all[0].usedAt == 99_000)
-        #expect(dead.newestOnLiveHost(but: "b")?.host == "a")
+        #expect(dead.newestOnLiveHost(excluding: "b")?.host == "a")
         let off = copies([(hostStatus("a", usedAt: 90_000), true)], former: [hostStatus("d", usedAt: 95_000)])
-        #expect(off.all.first == VolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
+        #expect(off.all.first == RankedVolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
     }
 
     @Test(
@@ -81,16 +81,16 @@ struct VolumeCopiesTests {
         "the suggested age is rounded up to stay valid for some minutes, and an older copy isn't accepted",
         arguments: [(0, "10m"), (300, "20m"), (5_399, "100m"), (5_400, "2h"), (172_800, "3d")])
     func ages(seconds: Int, typed: String) throws {
-        let copies = VolumeCopies(
+        let copies = RankedVolumeCopies(
             of: ["shop/data"], users: [],
             on: [DomainHosts.Host(hostStatus: hostStatus("a", usedAt: 1), isAlive: true)],
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
         #expect(copies.acceptAgeArgument(of: copy) == typed)
-        #expect(try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge(typed)))
-        #expect(try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge("1s")) == (seconds <= 1))
+        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge(typed)))
+        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge("1s")) == (seconds <= 1))
         #expect(throws: CommandError.self) {
-            try copies.isAccepted(copy, by: VolumeCopies.parseAcceptedAge("soon"))
+            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge("soon"))
         }
     }
 
@@ -119,9 +119,9 @@ struct VolumeCopiesTests {
             (holder("d", from: "b", epoch: 1, at: 950), true),
         ])
         #expect(known.all.map(\.host) == ["b", "d", "c", "a"])
-        #expect(known.successor(of: "b", isCopied: true)?.host == "d")
+        #expect(known.failoverData(lostHome: "b", hasConfiguredCopies: true)?.host == "d")
         // A copy that a failed move has left is used only if the user says so.
-        #expect(known.successor(of: "b", isCopied: false) == nil)
+        #expect(known.failoverData(lostHome: "b", hasConfiguredCopies: false) == nil)
     }
 
     @Test("an older copy doesn't start unasked while a newer one lies on a silent host")
@@ -131,7 +131,8 @@ struct VolumeCopiesTests {
             (holder("c", from: "a", at: 90_000), true),
         ])
         #expect(
-            known.successor(of: "a", isCopied: true) == nil && known.newestOnLiveHost(but: "a")?.host == "c")
+            known.failoverData(lostHome: "a", hasConfiguredCopies: true) == nil
+                && known.newestOnLiveHost(excluding: "a")?.host == "c")
     }
 
     @Test("the forecast is blocked if the disk of the copy's host is full", arguments: [false, true])
@@ -144,7 +145,7 @@ struct VolumeCopiesTests {
         let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
         let forecast = LossForecast(
             losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],
-            VolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: now))
+            DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: now))
         let outcome = try #require(forecast.lines.first { $0.group != nil }?.outcome)
         #expect(
             outcome
@@ -166,7 +167,7 @@ struct VolumeCopiesTests {
             ]
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }
-        let groups = VolumeGroup.all(of: [
+        let groups = VolumeGroup.groups(of: [
             try member("db", "data"), try member("lone", "own"), try member("web", "files"),
             try member("both", "data", "files"),
         ])
@@ -177,7 +178,7 @@ struct VolumeCopiesTests {
         let hosts = (hostStatuses + [holder("z", from: "a", at: 1)]).map {
             DomainHosts.Host(hostStatus: $0, isAlive: true)
         }
-        #expect(groups[1].copyCandidates(among: hosts) == ["z", "b"])
+        #expect(groups[1].copyCandidateHosts(in: hosts) == ["z", "b"])
     }
 
     @Test("copies are from 1 to 5, and travel in orders")

@@ -8,7 +8,7 @@ import Workloads
 
 @Suite struct ImageDocumentTests {
     private func check(_ text: String) -> HealthCheck? {
-        ImageDocument.healthCheck(JSON(parsing: Array(text.utf8)) ?? .null)
+        ImageMetadata.parseHealthCheck(JSON(parsing: Array(text.utf8)) ?? .null)
     }
 
     @Test("an image's health check is imported with its timings, and doesn't restart the program")
@@ -48,7 +48,7 @@ import Workloads
     func troubles(said: String, expected: String) throws {
         let source = ImageSource(of: try ImageName(parsing: "r.example/x:1"))
         let line = "time=\"2026-01-01T00:00:00Z\" level=fatal msg=\"\(said)\"\n"
-        let failure = "\(ImageToolErrors.failure(line, source))"
+        let failure = "\(ImageToolErrors.translateError(line, source))"
         #expect(failure.contains(expected), "\(failure)")
         #expect(!failure.contains("level=fatal"), "\(failure)")
     }

@@ -7,7 +7,8 @@ import Testing
     func variables() {
         let kept = ["HTTP_PROXY": "a", "https_proxy": "a", "SSL_CERT_FILE": "/a"]
         func merged(_ own: [String: String]) -> [String: String] {
-            RegistryAccess.variables(own: own, kept: kept.merging(["login": "secret"]) { $1 })
+            RegistryCredentialStore.mergedProxyVariables(
+                current: own, stored: kept.merging(["login": "secret"]) { $1 })
         }
         #expect(merged(["PATH": "/bin"]) == kept)
         #expect(merged(["no_proxy": "b"]) == kept.merging(["no_proxy": "b"]) { $1 })

@@ -9,8 +9,8 @@ import Workloads
 
 @Suite("Which lines of which logs are meant")
 struct LogSelectionTests {
-    private func names(_ words: String...) throws -> LogNames {
-        try LogNames(
+    private func names(_ words: String...) throws -> LogNameResolver {
+        try LogNameResolver(
             words, here: ["shop/web", "default/own", "mesh/hosts"],
             shared: ["shop/web", "shop/db", "blog/db", "blog/web"]
         ) {
@@ -67,7 +67,7 @@ struct LogSelectionTests {
             ArraySlice(
                 lines.map { "0 2026-03-01T12:00:0\($0.prefix(1)).000Z stdout F \($0)\n" }.joined().utf8)
         }
-        let stream = LogStream("b")
+        let stream = HostLogQueue("b")
         stream.origins = [0]
         stream.add(entries: entries("1a", "2a", "2b"))
         let rest = stream.resumedSelection(LogSelection(patterns: ["*/*"], last: 3))
@@ -99,9 +99,9 @@ struct LogSelectionTests {
             }
             if (try? LogSelection(try HostQuery(changed(query)).details)) != nil { understood += 1 }
             var table = EdgeTable()
-            for _ in 0..<2 { table.add(report: JSON(parsing: changed(edges)) ?? .null) }
+            for _ in 0..<2 { table.merge(report: JSON(parsing: changed(edges)) ?? .null) }
             #expect(table.sorted.allSatisfy { $0.flows >= 0 })
-            LogStream("b").add(entries: changed(lines)[...])
+            HostLogQueue("b").add(entries: changed(lines)[...])
         }
         #expect(understood > 100)
     }

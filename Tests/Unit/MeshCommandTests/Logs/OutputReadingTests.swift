@@ -30,15 +30,15 @@ import Workloads
     }
 
     private func read(
-        last: Int? = nil, since: String? = nil, _ form: OutputPrinter.Form = .text
+        last: Int? = nil, since: String? = nil, _ form: LogLineFormatter.OutputFormat = .text
     ) throws -> (text: String, remarks: String) {
-        let directories = try LogsReport.directories(of: "web", in: mesh.paths)
-        var output = MergedOutput(
+        let directories = try LogsReport.logDirectories(of: "web", in: mesh.paths)
+        var output = MergedLogReader(
             directories, last: last,
             since: try since.map { Array(try LogTime.timestampPrefix($0, now: WallTime(seconds: 0)).utf8) })
-        var printer = OutputPrinter(form)
+        var printer = LogLineFormatter(form)
         while let (line, directory) = output.next() { printer.add(line, from: directory) }
-        printer.flush()
+        printer.flushUnfinishedLines()
         let (text, remarks) = printer.takeOutput()
         return (String(decoding: text, as: UTF8.self), remarks)
     }
@@ -75,10 +75,10 @@ import Workloads
     func followed() throws {
         let directory = mesh.directory + "/state/logs/default/web/0"
         try write([entry(1, "one")])
-        var reader = OutputReader(try #require(OutputDirectory.all(in: mesh.paths).first))
+        var reader = LogDirectoryReader(try #require(LogDirectory.all(in: mesh.paths).first))
         func texts() -> [String] {
             var texts: [String] = []
-            while reader.advance(), let line = reader.take() {
+            while reader.advance(), let line = reader.takeEntry() {
                 texts.append(String(decoding: line.text, as: UTF8.self))
             }
             return texts
@@ -103,7 +103,7 @@ import Workloads
         AdminClient.$timeout.withValue(60_000) {
             for (name, fix) in [("wep", "did you mean web?"), ("other", "--log 10mb")] {
                 let failure = #expect(throws: CommandError.self) {
-                    try LogsReport.directories(of: name, in: mesh.paths)
+                    try LogsReport.logDirectories(of: name, in: mesh.paths)
                 }
                 #expect(failure?.fix.contains(fix) == true, "\(name)")
             }

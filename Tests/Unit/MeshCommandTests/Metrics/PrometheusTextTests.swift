@@ -29,7 +29,7 @@ import Testing
         """
 
     private func merged(_ texts: String...) -> String {
-        PrometheusText.merged(
+        PrometheusText.mergedResponses(
             zip(["web", "api", "db"], texts).map { ([("workload", "default/\($0)"), ("instance", "i")], $1) })
     }
 

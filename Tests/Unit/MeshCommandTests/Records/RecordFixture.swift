@@ -37,7 +37,9 @@ struct RecordFixture {
     var json: String { body + "}" }
 
     /// The lines of these records, chained from `chain` on.
-    static func lines(_ records: [RecordFixture], from chain: [UInt8] = RecordChain.beginning) -> [String] {
+    static func lines(_ records: [RecordFixture], from chain: [UInt8] = RecordChainVerifier.beginning)
+        -> [String]
+    {
         var chain = chain
         return records.map { record in
             chain = BLAKE2b.hash(Array(record.body.utf8), key: chain)

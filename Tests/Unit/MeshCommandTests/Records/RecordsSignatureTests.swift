@@ -18,7 +18,7 @@ private struct SignedSeries {
     var domain: SimulatedDomain
     var credential: Credential
     private(set) var lines: [String] = []
-    private(set) var chain = RecordChain.beginning
+    private(set) var chain = RecordChainVerifier.beginning
 
     init(domain name: String = "d", seed: UInt64 = 1) {
         random = SeededRandom(seed: seed)
@@ -228,8 +228,8 @@ private struct SignedSeries {
         _ = try mesh.write(RecordFixture.file(series.lines), to: RecordsVerifyTests.name)
         let edges = try mesh.answer("edges")
         #expect(edges.warning.isEmpty && edges.text.contains("default/client"))
-        let tapped = series.lines.compactMap { TapLine(Array($0.utf8)) }
+        let tapped = series.lines.compactMap { FlowEventLine(Array($0.utf8)) }
         #expect(tapped.count == 2)
-        #expect(tapped[1].text(toldBy: "default/web").contains("gap  default/web: 3 records lost"))
+        #expect(tapped[1].text(reportedBy: "default/web").contains("gap  default/web: 3 records lost"))
     }
 }

@@ -41,10 +41,10 @@ import Testing
         let line = RecordFixture.lines([RecordFixture()])[0]
         let (body, chain) = try #require(
             Array(line.utf8).withUnsafeBytes { bytes in
-                RecordChain.split(bytes).map { (Array($0.body), $0.chain) }
+                RecordChainVerifier.splitBodyAndHash(bytes).map { (Array($0.body), $0.chain) }
             })
         #expect(body == Array(RecordFixture().body.utf8))
-        #expect(BLAKE2b.hash(body, key: RecordChain.beginning) == chain)
+        #expect(BLAKE2b.hash(body, key: RecordChainVerifier.beginning) == chain)
     }
 
     @Test("intact, empty and missing files are told as such")
@@ -168,13 +168,13 @@ import Testing
     @Test("garbage and lines without end are named, and memory stays bounded")
     func garbage() throws {
         let lines = RecordFixture.lines(RecordFixture.some(3))
-        let long = String(repeating: "x", count: LineScan.lineBytesMaximum + 10)
+        let long = String(repeating: "x", count: FileLineScanner.lineBytesMaximum + 10)
         #expect(
             try findings(RecordFixture.file([lines[0], "garbage", long, lines[1], "", lines[2]]))
                 == ["2 unreadable", "3 unreadable", "5 unreadable"])
         let many = (0..<200).map { _ in "garbage" }
         let series = try verdict(RecordFixture.file(many)).series
-        #expect(series["findings"].list.count == RecordChain.breaksMaximum)
+        #expect(series["findings"].list.count == RecordChainVerifier.breaksMaximum)
         #expect(series["findings_total"].integer == 200)
     }
 

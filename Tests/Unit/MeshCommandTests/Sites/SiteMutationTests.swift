@@ -33,8 +33,8 @@ import Workloads
         (
             "site-exchange",
             { bytes in
-                for record in SiteExchange.Message(bytes)?.records ?? [] {
-                    precondition(SiteRecord(record.cbor) == record && record.renewsAt < 1 << 42)
+                for record in SiteRecordExchange.Message(bytes)?.records ?? [] {
+                    precondition(SiteCredentialRecord(record.cbor) == record && record.renewsAt < 1 << 42)
                 }
             }
         ),
@@ -49,8 +49,8 @@ import Workloads
         ])
         try Mutations.check(
             "site", of: Self.properties, from: [Array(text.utf8), Array("http://a.lan/x".utf8)])
-        let message = SiteExchange.Message(
-            ranks: ["account ": 7], records: [SiteRecord(.certificate, "a.example")])
+        let message = SiteRecordExchange.Message(
+            ranks: ["account ": 7], records: [SiteCredentialRecord(.certificate, "a.example")])
         try Mutations.check("site-exchange", of: Self.properties, from: [message.encoded()])
     }
 }

@@ -169,7 +169,7 @@ import Workloads
         ])
     func refusal(_ type: String, _ words: String) throws {
         let order = try #require(CertificateOrder("a.org", in: SitePlan([try route("a", "a.org")])))
-        let what = order.failure(
+        let what = order.translateACMEError(
             "[INFO] …\n[a.org] acme: error: 429 :: urn:ietf:params:acme:error:\(type) :: the detail\n"
         ).what
         #expect(what.contains(words) && what.hasSuffix("(the detail)"))
@@ -183,12 +183,13 @@ import Workloads
         let order = try #require(
             CertificateOrder("a.org", in: SitePlan([try route("a", "{name: a.org, dns: cloudflare}")])))
         #expect(
-            order.failure("2026/12/29 10:00:00 unrecognized DNS provider: cloudflare\n").fix.contains(
-                "MESH_LEGO"))
+            order.translateACMEError("2026/12/29 10:00:00 unrecognized DNS provider: cloudflare\n").fix
+                .contains(
+                    "MESH_LEGO"))
         let now = try #require(WallTime.seconds(rfc3339: "2026-12-29T10:00:00Z"))
         let said = "too many failed authorizations, retry after 2026-12-29 11:30:00 UTC: see the limits"
-        #expect(CertificateOrder.retryTime(in: said, at: now) == now + 5_400)
-        #expect(CertificateOrder.retryTime(in: "retry after a while", at: now) == nil)
+        #expect(CertificateOrder.parseRetryAfter(in: said, at: now) == now + 5_400)
+        #expect(CertificateOrder.parseRetryAfter(in: "retry after a while", at: now) == nil)
     }
 
     @Test("plain names in hosts are alternatives, and all other entries hold together")

@@ -3,7 +3,7 @@ import Testing
 @testable import Inspection
 
 @Suite struct RequestSeriesTests {
-    private func series(ok: Int, slow: Int) throws -> RequestSeries {
+    private func series(ok: Int, slow: Int) throws -> HTTPRequestStatistics {
         let labels = #"peer="shop/web",port="80",rule="GET /a\"b/*""#
         let metrics = """
             mesh_http_restarts_total 1
@@ -15,16 +15,18 @@ import Testing
             mesh_http_response_seconds_bucket{\(labels),le="+Inf"} \(ok + slow)
             """
         return try #require(
-            RequestSeries.all(in: metrics)[.init(caller: "shop/web", port: 80, rule: "GET /a\"b/*")])
+            HTTPRequestStatistics.parseAll(fromMetrics: metrics)[
+                .init(caller: "shop/web", port: 80, rule: "GET /a\"b/*")])
     }
 
     @Test("counts and quantiles cover the time between two samples")
     func intervals() throws {
         let (first, second) = try (series(ok: 100, slow: 0), series(ok: 100, slow: 10))
-        #expect(first.requests == 103 && first.refused == 3 && first.latency(0.5) == 0.5)
+        #expect(first.requests == 103 && first.refused == 3 && first.latency(atQuantile: 0.5) == 0.5)
         let change = second.subtracting(first)
         #expect(
-            change.requests == 10 && change.errors == 10 && change.refused == 0 && change.latency(0.5) == 3)
-        #expect(first.subtracting(first).latency(0.5) == nil)
+            change.requests == 10 && change.errors == 10 && change.refused == 0
+                && change.latency(atQuantile: 0.5) == 3)
+        #expect(first.subtracting(first).latency(atQuantile: 0.5) == nil)
     }
 }

@@ -23,7 +23,7 @@ struct IndexPage: Equatable {
     var rows: [Row] = []
 
     /// Returns the position of the first row whose key is at least `key`.
-    func position(from key: Key) -> Int {
+    func firstRowIndex(atOrAfter key: Key) -> Int {
         var low = 0
         var high = rows.count
         while low < high {
@@ -33,8 +33,8 @@ struct IndexPage: Equatable {
         return low
     }
 
-    func row(from key: Key) -> Row? {
-        let position = position(from: key)
+    func firstRow(atOrAfter key: Key) -> Row? {
+        let position = firstRowIndex(atOrAfter: key)
         return position < rows.count ? rows[position] : nil
     }
 }
@@ -84,7 +84,7 @@ extension IndexRoot {
     private static let format: UInt64 = 2
 
     /// Returns whether `bytes` encode an `IndexRoot` instead of a whole `SnapshotIndex`, judging only by the array's first item.
-    static func isRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
+    static func isEncodedRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
 
     func encoded() -> [UInt8] {
         let names = volumes.sorted { $0.key < $1.key }.map {
@@ -142,7 +142,7 @@ extension NamedNode {
             $0.parent == $1.parent ? $0.name.lexicographicallyPrecedes($1.name) : $0.parent < $1.parent
         }
         let items = sorted.map { CBOR.array([.unsigned($0.parent), .bytes($0.name)]) }
-        return [CBOR.array([first.cbor(id), .array(items)]).encoded()] + rest
+        return [CBOR.array([first.cbor(nodeID: id), .array(items)]).encoded()] + rest
     }
 
     init(parts: [[UInt8]]) throws(CBORError) {

@@ -45,12 +45,12 @@ final class PagedIndex {
 
     // MARK: Pages
 
-    func path(of hash: [UInt8]) -> String { "\(directory)/pages/\(hash.hex)" }
+    func pagePath(forHash hash: [UInt8]) -> String { "\(directory)/pages/\(hash.hex)" }
 
     static func hash(_ page: [UInt8]) -> [UInt8] { page.withUnsafeBytes(SnapshotIndex.hash) }
 
-    func bytes(of hash: [UInt8]) throws -> [UInt8] {
-        let path = path(of: hash)
+    func readPage(withHash hash: [UInt8]) throws -> [UInt8] {
+        let path = pagePath(forHash: hash)
         let bytes = FileBytes.read(path, limit: HostMessage.bytesMaximum)
         if bytes == nil, case let code = errno, code != ENOENT {
             throw CommandError("cannot read \(path): \(errorText(code))", fix: "check its disk")
@@ -60,8 +60,8 @@ final class PagedIndex {
     }
 
     /// Writes a page. An existing intact page isn't rewritten, because an index on disk may depend on it.
-    func store(_ bytes: [UInt8], as hash: [UInt8]) throws {
-        let path = path(of: hash)
+    func writePage(_ bytes: [UInt8], withHash hash: [UInt8]) throws {
+        let path = pagePath(forHash: hash)
         guard FileBytes.read(path, limit: bytes.count) != bytes else { return }
         do { try FileBytes.overwrite(path, with: bytes) } catch {
             throw DiskSpace.writeError(path, code: error.code)
@@ -69,13 +69,13 @@ final class PagedIndex {
     }
 
     /// Loads the page or group that `reference` points to.
-    func page(_ reference: IndexPage.Row) throws -> IndexPage {
+    func loadPage(_ reference: IndexPage.Row) throws -> IndexPage {
         if let page = cache[reference.value] { return page }
-        guard let page = try? IndexPage(canonical: bytes(of: reference.value)),
+        guard let page = try? IndexPage(canonical: readPage(withHash: reference.value)),
             page.rows.last?.key == reference.key
         else {
-            _ = try bytes(of: reference.value)
-            throw CorruptionError(path: path(of: reference.value))
+            _ = try readPage(withHash: reference.value)
+            throw CorruptionError(path: pagePath(forHash: reference.value))
         }
         if cache.count >= PagedIndex.cachedPagesMaximum { cache = [:] }
         cache[reference.value] = page
@@ -85,8 +85,8 @@ final class PagedIndex {
     /// Returns the references to the groups and pages that this index has and `other` lacks.
     func references(notIn other: PagedIndex) throws -> (groups: [IndexPage.Row], pages: [IndexPage.Row]) {
         let groups = groups(notIn: other)
-        let shared = Set(try other.groups(notIn: self).flatMap { try other.page($0).rows.map(\.value) })
-        return (groups, try groups.flatMap { try page($0).rows.filter { !shared.contains($0.value) } })
+        let shared = Set(try other.groups(notIn: self).flatMap { try other.loadPage($0).rows.map(\.value) })
+        return (groups, try groups.flatMap { try loadPage($0).rows.filter { !shared.contains($0.value) } })
     }
 
     func groups(notIn other: PagedIndex) -> [IndexPage.Row] {
@@ -98,21 +98,22 @@ final class PagedIndex {
 
     func node(_ id: UInt64) throws -> NamedNode? {
         if let changed = pending[id] { return changed }
-        return try decode(parts(of: id))
+        return try decodeNode(encodedParts(ofNode: id))
     }
 
-    private func parts(of id: UInt64) throws -> [[UInt8]] {
+    private func encodedParts(ofNode id: UInt64) throws -> [[UInt8]] {
         var parts: [[UInt8]] = []
         while case let key = IndexPage.Key(node: id, part: UInt64(parts.count)),
-            let group = root.groups.row(from: key), let reference = try page(group).row(from: key),
-            let row = try page(reference).row(from: key), row.key == key
+            let group = root.groups.firstRow(atOrAfter: key),
+            let reference = try loadPage(group).firstRow(atOrAfter: key),
+            let row = try loadPage(reference).firstRow(atOrAfter: key), row.key == key
         {
             parts.append(row.value)
         }
         return parts
     }
 
-    private func decode(_ parts: [[UInt8]]) throws -> NamedNode? {
+    private func decodeNode(_ parts: [[UInt8]]) throws -> NamedNode? {
         guard !parts.isEmpty else { return nil }
         do { return try NamedNode(parts: parts) } catch { throw CorruptionError(path: directory + "/pages") }
     }
@@ -120,11 +121,12 @@ final class PagedIndex {
     /// Calls `body` with each node stored in the pages, ignoring pending changes.
     func forEachNode(_ body: (UInt64, NamedNode) throws -> Void) throws {
         for group in root.groups.rows {
-            for reference in try page(group).rows {
-                let rows = try page(reference).rows
+            for reference in try loadPage(group).rows {
+                let rows = try loadPage(reference).rows
                 for (position, row) in rows.enumerated() where row.key.part == 0 {
                     let isWhole = position + 1 < rows.count && rows[position + 1].key.node != row.key.node
-                    if let named = try decode(isWhole ? [row.value] : parts(of: row.key.node)) {
+                    if let named = try decodeNode(isWhole ? [row.value] : encodedParts(ofNode: row.key.node))
+                    {
                         try body(row.key.node, named)
                     }
                 }
@@ -140,21 +142,21 @@ final class PagedIndex {
         var ids: [UInt64] = []
         for (one, other) in [(self, older), (older, self)] {
             for reference in try one.references(notIn: other).pages {
-                for row in try one.page(reference).rows { ids.append(row.key.node) }
+                for row in try one.loadPage(reference).rows { ids.append(row.key.node) }
             }
         }
         var last: UInt64?
         for id in ids.sorted() where id != last {
             last = id
-            let old = try older.parts(of: id)
-            let new = try parts(of: id)
-            if old != new { try body(id, older.decode(old)?.node, decode(new)?.node) }
+            let old = try older.encodedParts(ofNode: id)
+            let new = try encodedParts(ofNode: id)
+            if old != new { try body(id, older.decodeNode(old)?.node, decodeNode(new)?.node) }
         }
     }
 
     // MARK: Modification
 
-    func set(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
+    func setNode(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
 
     /// Modifies the node `id` with `body`. Does nothing if the node doesn't exist.
     func updateNode(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
@@ -168,15 +170,15 @@ final class PagedIndex {
     /// Writes the pending changes into new pages.
     ///
     /// - Returns: the paths of the pages that the index no longer needs.
-    func flush() throws -> [String] {
+    func flushPendingChanges() throws -> [String] {
         guard !pending.isEmpty else { return [] }
         var changes: [Change] = []
         for id in pending.keys.sorted() {
-            let old = try parts(of: id)
+            let old = try encodedParts(ofNode: id)
             let named = pending[id] ?? nil
             let new = named?.encodedParts(id) ?? []
             guard old != new else { continue }
-            if let former = try decode(old) { root.updateTotals(former, isAdded: false) }
+            if let former = try decodeNode(old) { root.updateTotals(former, isAdded: false) }
             if let named { root.updateTotals(named, isAdded: true) }
             for part in 0..<max(old.count, new.count) {
                 let value = part < new.count ? new[part] : nil
@@ -185,18 +187,19 @@ final class PagedIndex {
                 }
             }
         }
-        let pages = try rewrite(table ?? root.groups.rows.flatMap { try page($0).rows }, changes, level: 0)
-        let groups = try rewrite(root.groups.rows, pages.changes, level: 1)
+        let pages = try applyChanges(
+            to: table ?? root.groups.rows.flatMap { try loadPage($0).rows }, changes, level: 0)
+        let groups = try applyChanges(to: root.groups.rows, pages.changes, level: 1)
         table = pages.references
         root.groups.rows = groups.references
         pending = [:]
-        return (pages.dropped + groups.dropped).map(path)
+        return (pages.dropped + groups.dropped).map(pagePath)
     }
 
     /// Applies sorted changes to one level of pages.
     ///
     /// - Returns: the new references to all pages, the changes to those references, and the hashes that are no longer referenced.
-    private func rewrite(_ references: [IndexPage.Row], _ changes: [Change], level: UInt64) throws
+    private func applyChanges(to references: [IndexPage.Row], _ changes: [Change], level: UInt64) throws
         -> (references: [IndexPage.Row], changes: [Change], dropped: [[UInt8]])
     {
         var result: [IndexPage.Row] = []
@@ -204,22 +207,22 @@ final class PagedIndex {
         var dropped: Set<[UInt8]> = []
         var unfinished = IndexPage()
         var unfinishedBytes = 0
-        func finish() throws {
+        func finishPage() throws {
             guard let key = unfinished.rows.last?.key else { return }
             let bytes = unfinished.encoded()
             let hash = PagedIndex.hash(bytes)
-            if dropped.remove(hash) == nil { try store(bytes, as: hash) }
+            if dropped.remove(hash) == nil { try writePage(bytes, withHash: hash) }
             result.append(IndexPage.Row(key: key, value: hash))
             changed[key] = .some(hash)
             unfinished = IndexPage()
             unfinishedBytes = 0
         }
-        func add(_ key: IndexPage.Key, _ value: [UInt8]?) throws {
+        func appendRow(_ key: IndexPage.Key, _ value: [UInt8]?) throws {
             guard let value else { return }
             unfinished.rows.append(IndexPage.Row(key: key, value: value))
             unfinishedBytes += value.count + 8
             let ends = PagedIndex.boundaryHash(key, level) % PagedIndex.pageBytesAverage < value.count + 8
-            if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try finish() }
+            if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try finishPage() }
         }
         var next = 0
         for (position, reference) in references.enumerated() {
@@ -233,18 +236,18 @@ final class PagedIndex {
             }
             dropped.insert(reference.value)
             changed[reference.key] = .some(nil)
-            for row in try page(reference).rows {
+            for row in try loadPage(reference).rows {
                 var isReplaced = false
                 while next < changes.count, changes[next].key <= row.key {
                     isReplaced = changes[next].key == row.key
-                    try add(changes[next].key, changes[next].value)
+                    try appendRow(changes[next].key, changes[next].value)
                     next += 1
                 }
-                if !isReplaced { try add(row.key, row.value) }
+                if !isReplaced { try appendRow(row.key, row.value) }
             }
         }
-        for change in changes[next...] { try add(change.key, change.value) }
-        try finish()
+        for change in changes[next...] { try appendRow(change.key, change.value) }
+        try finishPage()
         return (result, changed.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }, Array(dropped))
     }
 
@@ -271,8 +274,8 @@ extension PagedIndex {
                 root.volumes[String(decoding: entry.name, as: UTF8.self)] = entry.node
             }
         }
-        for (id, named) in nodes { set(id, to: named) }
-        _ = try flush()
+        for (id, named) in nodes { setNode(id, to: named) }
+        _ = try flushPendingChanges()
     }
 
     /// Builds the unpaged index, with the full directory tree of each volume.

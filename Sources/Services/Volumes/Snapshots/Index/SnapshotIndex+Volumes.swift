@@ -14,7 +14,7 @@ extension SnapshotIndex {
     }
 
     /// Returns the name of the volume that contains the entry at `position`.
-    func volume(ofEntry position: Int) -> [UInt8] {
+    func volumeName(ofEntry position: Int) -> [UInt8] {
         var entry: Entry = entries[position]
         while let parent = entry.parent { entry = entries[parent] }
         return entry.name

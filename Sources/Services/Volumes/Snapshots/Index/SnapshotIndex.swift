@@ -97,7 +97,7 @@ extension SnapshotIndex {
                 .unsigned(entry.node),
             ])
         }
-        let files = nodes.sorted { $0.key < $1.key }.map { $0.value.cbor($0.key) }
+        let files = nodes.sorted { $0.key < $1.key }.map { $0.value.cbor(nodeID: $0.key) }
         return CBOR.array([.array(names), .array(files)]).encoded()
     }
 
@@ -107,10 +107,10 @@ extension SnapshotIndex {
             let file = try CBORFields(array: item, of: "file")
             nodes[try file.unsigned(0)] = try Node(file)
         }
-        for item in try fields.array(0) { try readEntry(item) }
+        for item in try fields.array(0) { try decodeAndAppendEntry(item) }
     }
 
-    private mutating func readEntry(_ item: CBOR) throws(CBORError) {
+    private mutating func decodeAndAppendEntry(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "name")
         let name = try fields.bytes(1)
         let id = try fields.unsigned(2)
@@ -128,7 +128,7 @@ extension SnapshotIndex {
 }
 
 extension SnapshotIndex.Node {
-    func cbor(_ id: UInt64) -> CBOR {
+    func cbor(nodeID id: UInt64) -> CBOR {
         .array([
             .unsigned(id), .unsigned(UInt64(mode)), .unsigned(UInt64(user)), .unsigned(UInt64(group)),
             .unsigned(modified), .unsigned(UInt64(size)), .bytes(content),

@@ -27,20 +27,22 @@ struct PauseForecast {
     /// Returns the files that are slow enough to be worth cloning.
     ///
     /// - Parameter device: the device on which files can be cloned, if any.
-    func slowFiles(on device: @autoclosure () -> dev_t?) -> Set<UInt64> {
-        guard total(besides: []) * 3 >= milliseconds * 2, let device = device() else { return [] }
+    func filesWorthCloning(on device: @autoclosure () -> dev_t?) -> Set<UInt64> {
+        guard totalReadMilliseconds(excluding: []) * 3 >= milliseconds * 2, let device = device() else {
+            return []
+        }
         return Set(
             reads.filter { $0.value.device == device && $0.value.milliseconds * 20 >= milliseconds }.keys)
     }
 
-    private func total(besides cloned: Set<UInt64>) -> Int {
+    private func totalReadMilliseconds(excluding cloned: Set<UInt64>) -> Int {
         reads.reduce(0) { cloned.contains($1.key) ? $0 : $0 + $1.value.milliseconds }
     }
 
     /// Returns an error if the estimate exceeds twice the pause limit. A smaller excess is worth trying, because reads are faster
     /// while the programs are paused.
     func overrunError(cloning cloned: Set<UInt64>) -> CommandError? {
-        let rest = total(besides: cloned)
+        let rest = totalReadMilliseconds(excluding: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(
             "a snapshot would pause the service for \(HumanReadable.duration(milliseconds: rest)), "

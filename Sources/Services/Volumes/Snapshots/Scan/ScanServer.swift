@@ -35,24 +35,25 @@ struct ScanServer {
         self.roots = roots
     }
 
-    static func socket(in directory: String) -> String { directory + "/worker" }
+    static func socketPath(in directory: String) -> String { directory + "/worker" }
 
     /// The inode of the store's socket, used to detect its replacement. The number can't be reused while the socket is open.
     private var socketInode: UInt64? {
         var status = stat()
-        return stat(ScanServer.socket(in: directory), &status) == 0 ? UInt64(status.st_ino) : nil
+        return stat(ScanServer.socketPath(in: directory), &status) == 0 ? UInt64(status.st_ino) : nil
     }
 
     func run() {
         // Time out while waiting for the first session, because the job that started this process may have been killed.
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: 10_000) == .ready,
-            var session = ScanServer.receiveSession()
+            var session = ScanServer.receiveSessionDescriptors()
         else { return }
         let inode = socketInode
         let scan = SnapshotScan(into: directory, of: roots, .init(keepsContent: mode != .live))
-        while serve(scan, FramedStream(descriptor: session[0])), mode == .stay, scan.isWatching {
+        while serveSession(scan, FramedStream(descriptor: session[0])), mode == .stay, scan.isWatching {
             for descriptor in session { close(descriptor) }
-            guard awaitSession(scan.tree.watch, inode), let next = ScanServer.receiveSession(),
+            guard waitForNextSession(scan.tree.watch, inode),
+                let next = ScanServer.receiveSessionDescriptors(),
                 socketInode == inode
             else {
                 return
@@ -61,7 +62,7 @@ struct ScanServer {
         }
     }
 
-    private static func receiveSession() -> [Int32]? {
+    private static func receiveSessionDescriptors() -> [Int32]? {
         var descriptors: [Int32] = [-1, -1]
         var byte: UInt8 = 0
         var count = 0
@@ -71,7 +72,7 @@ struct ScanServer {
     }
 
     /// Collects file events until the next session arrives. Returns false if the worker should exit.
-    private func awaitSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
+    private func waitForNextSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
         let end = MonotonicTime.millisecondsExcludingSuspend() + ScanServer.idleMilliseconds
         while MonotonicTime.millisecondsExcludingSuspend() < end, socketInode == inode {
             var sources = [STDIN_FILENO, STDOUT_FILENO, watch?.descriptor ?? -1].map(Poll.Source.input)
@@ -87,7 +88,7 @@ struct ScanServer {
     }
 
     /// Handles one session's requests, and returns whether the session ended with a saved snapshot.
-    private func serve(_ scan: SnapshotScan, _ stream: FramedStream) -> Bool {
+    private func serveSession(_ scan: SnapshotScan, _ stream: FramedStream) -> Bool {
         var isSaved = false
         while let request = try? ScanMessage(canonical: try stream.receive(atMost: ScanMessage.bytesMaximum))
         {
@@ -98,12 +99,12 @@ struct ScanServer {
                 case .begin(let wanted): guard wanted == roots else { return false }
                 case .pass(let pass):
                     isSaved = false
-                    if try scan.run(pass) { outcome = .changed }
+                    if try scan.runPass(pass) { outcome = .changed }
                 case .save:
-                    try scan.save()
+                    try scan.saveSnapshot()
                     isSaved = true
                 case .read(let node, let blocks):
-                    answer = .blocks(try scan.read(blocks.map { Int(clamping: $0) }, of: node))
+                    answer = .blocks(try scan.readBlocks(blocks.map { Int(clamping: $0) }, of: node))
                 case .state, .blocks, .failure: return false
                 }
             } catch is SnapshotScan.DeadlineExceeded {
@@ -132,11 +133,11 @@ struct ScanServer {
             var answer = CBOR.unsigned(ScanMessage.Outcome.same.rawValue)
             do {
                 if let numbers = request.asArray?.compactMap(\.asUnsigned), let deadline = numbers.first {
-                    let pass = SnapshotScan.Pass(
+                    let pass = SnapshotScan.PassOptions(
                         mapped: Set(numbers.dropFirst()), deadline: Int(clamping: deadline))
-                    if try scan.run(pass) { answer = .unsigned(ScanMessage.Outcome.changed.rawValue) }
+                    if try scan.runPass(pass) { answer = .unsigned(ScanMessage.Outcome.changed.rawValue) }
                 } else {
-                    try scan.save()
+                    try scan.saveSnapshot()
                     try FileBytes.overwrite(
                         directory + "/index", with: try scan.tree.index.unpagedIndex().encoded())
                 }

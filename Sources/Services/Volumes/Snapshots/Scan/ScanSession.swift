@@ -22,14 +22,14 @@ final class ScanSession {
     private var mode: ScanServer.Mode
     private let store: SnapshotStore
 
-    private var socketPath: String { ScanServer.socket(in: store.directory) }
+    private var socketPath: String { ScanServer.socketPath(in: store.directory) }
 
     init(into store: SnapshotStore, of roots: [SnapshotRoot]) throws {
         self.store = store
         mode = store.purpose == .own ? .stay : store.purpose == .live ? .live : .once
         if mode == .stay, let socket = Socket.connected(to: socketPath, .datagrams, isBlocking: true) {
             defer { close(socket) }
-            if (try? begin(roots, by: socket)) != nil { return }
+            if (try? beginSession(roots, workerSocket: socket)) != nil { return }
         }
         unlink(socketPath)
         // Tie the worker's lifetime to the parent process, which is the agent, because each copy round runs as a separate job.
@@ -47,7 +47,7 @@ final class ScanSession {
             let task = [mode.rawValue, store.directory] + roots.flatMap { [$0.name, $0.path] }
             process = try SnapshotWorker.spawn(task, input: other, output: mode == .stay ? agent : nil)
         }
-        try begin(roots, by: own)
+        try beginSession(roots, workerSocket: own)
     }
 
     deinit {
@@ -70,7 +70,7 @@ final class ScanSession {
         close(stream.descriptor)
     }
 
-    private func begin(_ roots: [SnapshotRoot], by socket: Int32) throws {
+    private func beginSession(_ roots: [SnapshotRoot], workerSocket socket: Int32) throws {
         let (own, other) = try FramedStream.pair()
         hangUp()
         stream = own
@@ -86,8 +86,8 @@ final class ScanSession {
     func runPass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
         // If no program is running, as in a move's last pass, there is time for a full scan instead of trusting the watches.
-        let pass = SnapshotScan.Pass(
-            mapped: writers.mappedFiles(),
+        let pass = SnapshotScan.PassOptions(
+            mapped: writers.writableMappedInodes(),
             open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.processes()) : nil,
             deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds)
         guard case .state(let outcome, _, _, _) = try sendRequest(.pass(pass)) else {
@@ -96,13 +96,13 @@ final class ScanSession {
         return outcome
     }
 
-    func save() throws {
+    func saveSnapshot() throws {
         _ = try sendRequest(.save)
         isSaved = true
     }
 
     /// Reads the current contents of a file's blocks directly from the volume.
-    func read(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
+    func readBlocks(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
         guard
             case .blocks(let contents) = try sendRequest(.read(node: node, blocks: blocks.map { UInt64($0) }))
         else {

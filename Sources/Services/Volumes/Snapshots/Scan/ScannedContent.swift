@@ -30,7 +30,7 @@ final class ScannedContent {
     }
 
     /// Resizes the node's list of block hashes to fit its size, starting from the hashes of `former`.
-    func resize(_ id: UInt64, _ node: inout SnapshotIndex.Node, from former: SnapshotIndex.Node?) {
+    func resizeBlockHashes(_ id: UInt64, _ node: inout SnapshotIndex.Node, from former: SnapshotIndex.Node?) {
         let old = former.flatMap { $0.isFile ? $0 : nil } ?? SnapshotIndex.Node()
         node.content = old.content
         guard old.size != node.size else { return }
@@ -47,8 +47,8 @@ final class ScannedContent {
     /// Copies the blocks of `file` that differ from its copy in the store.
     ///
     /// - Parameter step: called before each read.
-    func copy(_ file: Int32, size: Int, to id: UInt64, _ step: () throws -> Void) throws {
-        let path = SnapshotStore.file(id, in: index.directory)
+    func copyChangedBlocks(_ file: Int32, size: Int, to id: UInt64, _ step: () throws -> Void) throws {
+        let path = SnapshotStore.contentFilePath(ofNode: id, in: index.directory)
         let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         defer { if copy >= 0 { close(copy) } }
         guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.writeError(path) }
@@ -82,9 +82,10 @@ final class ScannedContent {
     }
 
     /// Recomputes the hashes of the changed blocks from the copies in the store.
-    func hashCopies(_ step: () throws -> Void) throws {
+    func rehashChangedBlocks(_ step: () throws -> Void) throws {
         for id in unhashed.keys.sorted() {
-            let file = open(SnapshotStore.file(id, in: index.directory), O_RDONLY | O_CLOEXEC)
+            let file = open(
+                SnapshotStore.contentFilePath(ofNode: id, in: index.directory), O_RDONLY | O_CLOEXEC)
             defer { if file >= 0 { close(file) } }
             try index.updateNode(id) { named in
                 for block in unhashed[id]?.sorted() ?? [] where named.node.isFile && block < named.node.blocks
@@ -127,16 +128,16 @@ final class ScannedContent {
     /// Clones `file` now, so that its blocks can be copied after the pause.
     ///
     /// - Returns: false if the file can't be cloned.
-    func clone(_ file: Int32, size: Int, for id: UInt64) -> Bool {
+    func cloneForDeferredCopy(_ file: Int32, size: Int, for id: UInt64) -> Bool {
         clones[id] = nil
         guard let clone = makeUnlinkedFile(), makeClone(file, clone.descriptor) else { return false }
         clones[id] = (clone, size)
         return true
     }
 
-    func copyClones(_ step: () throws -> Void) throws {
+    func copyBlocksFromClones(_ step: () throws -> Void) throws {
         for (id, clone) in clones {
-            try copy(clone.file.descriptor, size: clone.size, to: id, step)
+            try copyChangedBlocks(clone.file.descriptor, size: clone.size, to: id, step)
             clones[id] = nil
         }
     }
@@ -144,7 +145,7 @@ final class ScannedContent {
     // MARK: Reading directly from the volume
 
     /// The hashes of all blocks of a file in the volume.
-    func hashes(of file: Int32, as node: SnapshotIndex.Node) throws -> [UInt8] {
+    func blockHashes(of file: Int32, as node: SnapshotIndex.Node) throws -> [UInt8] {
         var hashes: [UInt8] = []
         var data = -1
         for block in 0..<node.blocks {
@@ -153,7 +154,7 @@ final class ScannedContent {
             if min(data, node.size) >= offset + SnapshotIndex.blockBytes {
                 hashes += SnapshotIndex.zeroHash
             } else {
-                hashes += try read(block, of: file, as: node).withUnsafeBytes(SnapshotIndex.hash)
+                hashes += try readBlock(block, of: file, as: node).withUnsafeBytes(SnapshotIndex.hash)
             }
         }
         return hashes
@@ -162,7 +163,7 @@ final class ScannedContent {
     /// Reads a block of a file in the volume, padded with zeros if the file has shrunk.
     ///
     /// - Parameter file: nil if the file was deleted.
-    func read(_ block: Int, of file: Int32?, as node: SnapshotIndex.Node) throws -> [UInt8] {
+    func readBlock(_ block: Int, of file: Int32?, as node: SnapshotIndex.Node) throws -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: node.length(of: block))
         if let file, pread(file, &bytes, bytes.count, block * SnapshotIndex.blockBytes) < 0 {
             throw ScannedContent.readError

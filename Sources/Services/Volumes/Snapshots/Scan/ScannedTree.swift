@@ -48,7 +48,7 @@ final class ScannedTree {
     init(in directory: String) {
         index = PagedIndex(in: directory)
         unlink(voidFile)
-        if (try? load()) == true { return }
+        if (try? loadSavedState()) == true { return }
         unlink(stampsFile)
         (index, directories, stamps, unsettled) = (PagedIndex(in: directory), [:], [:], [])
         for name in FileBytes.entryNames(inDirectory: directory + "/pages") {
@@ -57,7 +57,7 @@ final class ScannedTree {
         removed = Set(FileBytes.entryNames(inDirectory: directory + "/files").compactMap { UInt64($0) })
     }
 
-    private func load() throws -> Bool {
+    private func loadSavedState() throws -> Bool {
         let boot = ScannedTree.boot
         guard let saved = FileBytes.read(stampsFile, limit: 1 << 32), saved.starts(with: boot) else {
             return false
@@ -72,7 +72,7 @@ final class ScannedTree {
             }
         }
         try index.forEachNode { id, named in
-            setStamp(id, at: known[id])
+            setVerifiedChangeTime(id, to: known[id])
             if named.node.type == S_IFDIR { _ = directory(id) }
             for name in named.names { directory(name.parent).children[name.name] = id }
         }
@@ -96,16 +96,16 @@ final class ScannedTree {
     /// Records whether a node is up to date.
     ///
     /// - Parameter stamp: the node's change time, or nil if the node must be read again.
-    func setStamp(_ id: UInt64, at stamp: UInt64?) {
+    func setVerifiedChangeTime(_ id: UInt64, to stamp: UInt64?) {
         stamps[id] = stamp
         if stamp == nil { unsettled.insert(id) } else { unsettled.remove(id) }
     }
 
     /// Adds or replaces a node, and marks it as not up to date. The node's type may change, because inode numbers are reused.
-    func setNode(_ id: UInt64, as node: SnapshotIndex.Node) throws {
+    func setNode(_ id: UInt64, to node: SnapshotIndex.Node) throws {
         let former = try self.node(id)
-        index.set(id, to: NamedNode(node: node, names: former?.names ?? []))
-        setStamp(id, at: nil)
+        index.setNode(id, to: NamedNode(node: node, names: former?.names ?? []))
+        setVerifiedChangeTime(id, to: nil)
         if former?.node.isFile == true, !node.isFile { removed.insert(id) }
         if node.type != S_IFDIR { try forget(directory: id) }
     }
@@ -118,7 +118,7 @@ final class ScannedTree {
     ///   - parent: the directory's node, or nil for a volume's root.
     ///   - id: the node, or nil to remove the entry.
     /// - Returns: whether the entry changed.
-    func setEntry(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws -> Bool {
+    func setEntry(_ name: [UInt8], in parent: UInt64?, to id: UInt64?) throws -> Bool {
         let former: UInt64?
         if let parent {
             guard let directory = directories[parent] else {
@@ -144,7 +144,7 @@ final class ScannedTree {
     /// Removes all of a directory's entries from the tree, and removes its watch.
     func forget(directory id: UInt64) throws {
         guard let directory = directories[id] else { return }
-        for child in Array(directory.children.keys) { _ = try setEntry(child, in: id, is: nil) }
+        for child in Array(directory.children.keys) { _ = try setEntry(child, in: id, to: nil) }
         watch?.removeWatch(directory.watch, node: id)
         directories[id] = nil
     }
@@ -162,7 +162,7 @@ final class ScannedTree {
                     continue
                 }
                 try forget(directory: id)
-                index.set(id, to: nil)
+                index.setNode(id, to: nil)
                 stamps[id] = nil
                 unsettled.remove(id)
                 if named.node.isFile { removed.insert(id) }
@@ -181,14 +181,14 @@ final class ScannedTree {
         isSaved = false
     }
 
-    func flush() throws {
-        for path in try index.flush() { unlink(path) }
+    func flushIndex() throws {
+        for path in try index.flushPendingChanges() { unlink(path) }
     }
 
     func save() throws {
-        try flush()
+        try flushIndex()
         for id in removed where try node(id)?.node.isFile != true {
-            unlink(SnapshotStore.file(id, in: index.directory))
+            unlink(SnapshotStore.contentFilePath(ofNode: id, in: index.directory))
         }
         removed = []
         do throws(FileError) {

@@ -26,7 +26,7 @@ extension SnapshotScan {
 
     /// Visits the changed parts of the volumes. Returns false if a full scan is needed: there is no watch, or events were lost or
     /// are inconsistent with the volumes.
-    func visitChanges() throws -> Bool {
+    func visitChangedEntries() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
             guard let changes = tree.watch?.takeChanges() else { return false }
@@ -38,7 +38,7 @@ extension SnapshotScan {
             repeat {
                 while try visitDirtyNames() {}
                 try tree.removeUnreferencedNodes(checkDeadline)
-            } while try queueSuspects()
+            } while try queuePossiblyChangedNodes()
             if dirty.keys.allSatisfy({ tree.directories[$0] == nil }) { return true }
         }
         return false
@@ -50,11 +50,11 @@ extension SnapshotScan {
         for id in dirty.keys.sorted() {
             try checkDeadline()
             if tree.directories[id] != nil {
-                guard let directory = try open(id) else { continue }
+                guard let directory = try openNode(id) else { continue }
                 defer { withExtendedLifetime(directory) {} }
                 for name in dirty[id] ?? [] {
                     let pathBytes = directory.pathBytes + name.count + 1
-                    try visit(name, as: name, in: directory.descriptor, parent: id, pathBytes: pathBytes)
+                    try visitEntry(name, as: name, in: directory.descriptor, parent: id, pathBytes: pathBytes)
                 }
                 hasVisited = true
             }
@@ -64,7 +64,7 @@ extension SnapshotScan {
     }
 
     /// Queues one name of each possibly changed node for a visit, and returns whether any name was queued.
-    private func queueSuspects() throws -> Bool {
+    private func queuePossiblyChangedNodes() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {
             try checkDeadline()
@@ -77,8 +77,8 @@ extension SnapshotScan {
     }
 
     /// Opens a directory or regular file through the paths recorded for it. Returns nil if none of them still leads to the node.
-    private func open(_ id: UInt64, beneath passed: Set<UInt64> = []) throws -> OpenedFile? {
-        func checked(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
+    private func openNode(_ id: UInt64, skippingDirectories passed: Set<UInt64> = []) throws -> OpenedFile? {
+        func openIfSameNode(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
             var status = stat()
             // Check the file type before opening, so that a device is never opened.
             guard fstatat(above, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
@@ -92,12 +92,15 @@ extension SnapshotScan {
         if let volume = tree.index.root.volumes.first(where: { $0.value == id })?.key,
             let path = places[volume]
         {
-            return checked(Array(path.utf8), in: AT_FDCWD, pathBytes: 0)
+            return openIfSameNode(Array(path.utf8), in: AT_FDCWD, pathBytes: 0)
         }
         for name in try tree.node(id)?.names ?? [] where !passed.contains(name.parent) {
-            guard let above = try open(name.parent, beneath: passed.union([id])) else { continue }
+            guard let above = try openNode(name.parent, skippingDirectories: passed.union([id])) else {
+                continue
+            }
             let found = withExtendedLifetime(above) {
-                checked(name.name, in: above.descriptor, pathBytes: above.pathBytes + name.name.count + 1)
+                openIfSameNode(
+                    name.name, in: above.descriptor, pathBytes: above.pathBytes + name.name.count + 1)
             }
             if let found { return found }
         }
@@ -105,14 +108,14 @@ extension SnapshotScan {
     }
 
     /// Reads the current contents of a file's blocks directly from the volume.
-    func read(_ blocks: [Int], of id: UInt64) throws -> [[UInt8]] {
+    func readBlocks(_ blocks: [Int], of id: UInt64) throws -> [[UInt8]] {
         guard let node = try tree.node(id)?.node, blocks.allSatisfy({ $0 < node.blocks }) else {
             throw CommandError(
                 "cannot copy the volume: a requested block of file \(id) is not in its snapshot",
                 fix: "try again")
         }
-        let file = try open(id)
+        let file = try openNode(id)
         defer { withExtendedLifetime(file) {} }
-        return try blocks.map { try content.read($0, of: file?.descriptor, as: node) }
+        return try blocks.map { try content.readBlock($0, of: file?.descriptor, as: node) }
     }
 }

@@ -40,7 +40,7 @@ extension SnapshotScan {
         return names.sorted { $0.inode < $1.inode }.map { $0.name }
     }
 
-    static func attributes(of file: Int32) -> [SnapshotIndex.Node.Attribute] {
+    static func extendedAttributes(of file: Int32) -> [SnapshotIndex.Node.Attribute] {
         guard mesh_list_attributes(file, nil, 0) > 0 else { return [] }
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         let count = max(0, mesh_list_attributes(file, &buffer, buffer.count))

@@ -20,7 +20,7 @@ final class SnapshotScan {
     /// The error thrown when a pass exceeds its deadline.
     struct DeadlineExceeded: Error {}
 
-    struct Pass: Equatable {
+    struct PassOptions: Equatable {
         /// Inode numbers of the files that programs have mapped for writing.
         var mapped: Set<UInt64> = []
         /// The inode numbers of the files that programs have open for writing, or nil if they are unknown.
@@ -44,7 +44,7 @@ final class SnapshotScan {
         /// The minimum age at which a change time proves that a file is unchanged. A younger time may belong to a write that is
         /// still in progress.
         var settlingNanoseconds: UInt64 = 1_000_000_000
-        var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.milliseconds
+        var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.usableMilliseconds
         var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
     }
 
@@ -73,7 +73,7 @@ final class SnapshotScan {
     private var clonable: Set<UInt64> = []
 
     // The state of the current pass.
-    private var pass = Pass()
+    private var pass = PassOptions()
     private var number = 0
     private var begun: UInt64 = 0
     private var visitsAll = true
@@ -101,36 +101,36 @@ final class SnapshotScan {
     var overrunError: CommandError? { forecast.overrunError(cloning: clonable) }
 
     /// Runs one pass, and returns whether anything may have changed since the last pass.
-    func run(_ pass: Pass) throws -> Bool {
+    func runPass(_ pass: PassOptions) throws -> Bool {
         self.pass = pass
         (hasChanged, fresh, visits) = (false, [], 0)
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         try tree.beginModification()
-        try content.copyClones(checkDeadline)
+        try content.copyBlocksFromClones(checkDeadline)
         if pass.deadline == nil {
             forecast = PauseForecast(limit: settings.pauseMilliseconds(pass.pauseSeconds))
         }
         do {
-            if try !prepare() || !visitChanges() { try visitAll() }
+            if try !prepareRootsAndWatches() || !visitChangedEntries() { try visitAllEntries() }
         } catch let found as DirectoryWatch.WatchError {
             obstacle = found.reason
             tree.watch = nil
-            try visitAll()
+            try visitAllEntries()
         }
-        if pass.deadline == nil { clonable = forecast.slowFiles(on: content.cloningDevice) }
+        if pass.deadline == nil { clonable = forecast.filesWorthCloning(on: content.cloningDevice) }
         return hasChanged
     }
 
     /// Hashes the blocks that have changed, and writes the index.
-    func save() throws {
+    func saveSnapshot() throws {
         pass.deadline = nil
-        try content.copyClones(checkDeadline)
-        try content.hashCopies(checkDeadline)
+        try content.copyBlocksFromClones(checkDeadline)
+        try content.rehashChangedBlocks(checkDeadline)
         try tree.save()
     }
 
     /// Resolves the roots and sets up the watches. Returns whether the watches have seen all changes since the last pass.
-    private func prepare() throws -> Bool {
+    private func prepareRootsAndWatches() throws -> Bool {
         let former = (places, mounts)
         for root in roots {
             // Resolve the root's path, because the volume's owner may have made it a symbolic link.
@@ -162,7 +162,7 @@ final class SnapshotScan {
         return pass.deadline != nil || MonotonicTime.millisecondsExcludingSuspend() < trustedUntil
     }
 
-    private func visitAll() throws {
+    private func visitAllEntries() throws {
         (trustedUntil, visitsAll, dirty) = (nil, true, [:])
         number += 1
         tree.areStampsDue = true
@@ -180,11 +180,11 @@ final class SnapshotScan {
 
     func visitRoots() throws {
         for name in tree.index.root.volumes.keys where places[name] == nil {
-            try recordEntry(Array(name.utf8), in: nil, is: nil)
+            try recordEntry(Array(name.utf8), in: nil, nodeID: nil)
         }
         for root in roots {
             let path = Array((places[root.name] ?? root.path).utf8)
-            try visit(path, as: Array(root.name.utf8), in: AT_FDCWD, parent: nil, pathBytes: 0)
+            try visitEntry(path, as: Array(root.name.utf8), in: AT_FDCWD, parent: nil, pathBytes: 0)
             guard tree.index.root.volumes[root.name] != nil else { throw SnapshotScan.missingRootError(root) }
         }
     }
@@ -206,18 +206,20 @@ final class SnapshotScan {
 
     // MARK: Visiting a directory entry
 
-    private func recordEntry(_ name: [UInt8], in parent: UInt64?, is id: UInt64?) throws {
-        if try tree.setEntry(name, in: parent, is: id) { hasChanged = true }
+    private func recordEntry(_ name: [UInt8], in parent: UInt64?, nodeID id: UInt64?) throws {
+        if try tree.setEntry(name, in: parent, to: id) { hasChanged = true }
     }
 
-    func visit(_ path: [UInt8], as name: [UInt8], in above: Int32, parent: UInt64?, pathBytes: Int) throws {
+    func visitEntry(_ path: [UInt8], as name: [UInt8], in above: Int32, parent: UInt64?, pathBytes: Int)
+        throws
+    {
         try checkDeadline()
         guard pathBytes < SnapshotScan.pathBytesMaximum else {
             throw CommandError("a path in the volume is longer than \(pathBytes) bytes", fix: "shorten it")
         }
         if pass.deadline == nil, tree.index.pending.count >= SnapshotScan.pendingNodesMaximum {
-            try content.hashCopies(checkDeadline)
-            try tree.flush()
+            try content.rehashChangedBlocks(checkDeadline)
+            try tree.flushIndex()
         }
         visits += 1
         var status = stat()
@@ -229,7 +231,7 @@ final class SnapshotScan {
         // Skip sockets and devices, because their programs recreate them.
         guard type == S_IFREG || type == S_IFDIR || parent != nil && (type == S_IFLNK || type == S_IFIFO)
         else {
-            return try recordEntry(name, in: parent, is: nil)
+            return try recordEntry(name, in: parent, nodeID: nil)
         }
         var file: Int32 = -1
         defer { if file >= 0 { close(file) } }
@@ -250,9 +252,9 @@ final class SnapshotScan {
                 guard count > 0 else { return try handleReadFailure(name, in: parent) }
                 target = Array(target[..<count])
             }
-            try update(id, status, file, target: target, as: name, in: parent)
+            try updateNode(id, status, file, target: target, as: name, in: parent)
         }
-        try recordEntry(name, in: parent, is: id)
+        try recordEntry(name, in: parent, nodeID: id)
         if type == S_IFDIR { try visitEntries(id, file, pathBytes: pathBytes) }
     }
 
@@ -279,11 +281,11 @@ final class SnapshotScan {
         if !directory.children.isEmpty {
             let present = Set(names)
             for child in directory.children.keys.filter({ !present.contains($0) }) {
-                try recordEntry(child, in: id, is: nil)
+                try recordEntry(child, in: id, nodeID: nil)
             }
         }
         for child in names {
-            try visit(child, as: child, in: file, parent: id, pathBytes: pathBytes + child.count + 1)
+            try visitEntry(child, as: child, in: file, parent: id, pathBytes: pathBytes + child.count + 1)
         }
         directory.isListed = true
     }
@@ -292,7 +294,7 @@ final class SnapshotScan {
     private func handleReadFailure(_ name: [UInt8], in parent: UInt64?, code: Int32 = errno) throws {
         hasChanged = true
         guard ![ENOENT, ELOOP, EINVAL, ENXIO].contains(code) else {
-            return try recordEntry(name, in: parent, is: nil)
+            return try recordEntry(name, in: parent, nodeID: nil)
         }
         throw CommandError(
             "cannot read \(String(decoding: name, as: UTF8.self)) in the volume: \(errorText(code))",
@@ -311,10 +313,11 @@ final class SnapshotScan {
 
     // MARK: Updating a node
 
-    private static func node(_ status: stat, _ file: Int32) -> SnapshotIndex.Node {
+    private static func makeNode(_ status: stat, _ file: Int32) -> SnapshotIndex.Node {
         SnapshotIndex.Node(
             mode: status.st_mode, user: status.st_uid, group: status.st_gid,
-            modified: signedNanoseconds(status.st_mtim), attributes: file < 0 ? [] : attributes(of: file))
+            modified: signedNanoseconds(status.st_mtim),
+            attributes: file < 0 ? [] : extendedAttributes(of: file))
     }
 
     /// Returns whether `time` is old enough to be trusted. Requires three seconds if the file system may store only whole seconds.
@@ -326,43 +329,44 @@ final class SnapshotScan {
     /// Updates the node of a volume's root directory. Compares the modification time instead of the change time, which each write
     /// of the volume's marker attribute updates.
     private func updateRoot(_ id: UInt64, _ status: stat, _ file: Int32) throws {
-        var node = SnapshotScan.node(status, file)
+        var node = SnapshotScan.makeNode(status, file)
         node.attributes.removeAll { $0.name.elementsEqual(SnapshotRoot.marker.utf8) }
         guard try tree.stamps[id] != node.modified || tree.node(id)?.node != node else { return }
         hasChanged = true
-        try tree.setNode(id, as: node)
+        try tree.setNode(id, to: node)
         if isOldEnoughToTrust(status.st_mtim) || isOldEnoughToTrust(status.st_ctim) {
-            tree.setStamp(id, at: node.modified)
+            tree.setVerifiedChangeTime(id, to: node.modified)
         }
     }
 
-    private func update(
+    private func updateNode(
         _ id: UInt64, _ status: stat, _ file: Int32, target: [UInt8], as name: [UInt8], in parent: UInt64?
     ) throws {
         hasChanged = true
         let isMapped = pass.mapped.contains(UInt64(status.st_ino))
         if isMapped, tree.stamps[id] != nil { tree.areStampsDue = true }
-        var node = SnapshotScan.node(status, file)
+        var node = SnapshotScan.makeNode(status, file)
         node.content = target
         if node.isFile {
             node.size = Int(status.st_size)
             if settings.keepsContent {
-                content.resize(id, &node, from: try tree.node(id)?.node)
+                content.resizeBlockHashes(id, &node, from: try tree.node(id)?.node)
             } else {
-                node.content = try content.hashes(of: file, as: node)
+                node.content = try content.blockHashes(of: file, as: node)
             }
         }
-        try tree.setNode(id, as: node)
+        try tree.setNode(id, to: node)
         // Record the node's name before copying, because the pass may run out of time during the copy.
-        try recordEntry(name, in: parent, is: id)
+        try recordEntry(name, in: parent, nodeID: id)
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         if node.isFile, settings.keepsContent,
-            pass.deadline == nil || !clonable.contains(id) || !content.clone(file, size: node.size, for: id)
+            pass.deadline == nil || !clonable.contains(id)
+                || !content.cloneForDeferredCopy(file, size: node.size, for: id)
         {
-            try content.copy(file, size: node.size, to: id, checkDeadline)
+            try content.copyChangedBlocks(file, size: node.size, to: id, checkDeadline)
         }
         if isOldEnoughToTrust(status.st_ctim), !isMapped {
-            tree.setStamp(id, at: SnapshotScan.nanoseconds(status.st_ctim))
+            tree.setVerifiedChangeTime(id, to: SnapshotScan.nanoseconds(status.st_ctim))
         } else {
             fresh.insert(id)
             guard pass.deadline == nil else { return }

@@ -19,7 +19,7 @@ import Primitives
 import SystemIO
 
 struct CopyReceiver {
-    private struct WantedFile {
+    private struct RequestedFile {
         let id: UInt64
         let blocks: [Int]
         let bytes: Int
@@ -59,18 +59,18 @@ struct CopyReceiver {
         // Detect the unpaged index that release 0.2.0 sends, which is a CBOR array of arrays.
         if bytes.count > 1, bytes[1] >> 5 == 4 {
             let whole = try SnapshotIndex(canonical: bytes)
-            try beginTransfer(with: whole.volumes)
+            try beginTransfer(volumeNames: whole.volumes)
             try DiskSpace.requireSpace(2 * bytes.count, at: store.directory)
             new = try PagedIndex(whole, in: store.directory)
         } else if case .root(let root, let draft) = try HostMessage(canonical: bytes) {
             new = PagedIndex(try IndexRoot(canonical: root), in: store.directory)
             guard new.digest == digest else { throw HostMessage.unexpected }
-            try beginTransfer(with: Array(new.root.volumes.keys))
+            try beginTransfer(volumeNames: Array(new.root.volumes.keys))
             (isDraft, isPaged) = (draft, true)
         } else {
             throw HostMessage.unexpected
         }
-        try update(to: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit)
+        try updateStore(to: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit)
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
         // Throw, so that no caller records a draft (an inconsistent first pass) as a valid copy.
@@ -82,55 +82,55 @@ struct CopyReceiver {
     /// Throws if the snapshot that the store holds can't be unpacked on this host.
     func requireUsableOwners() throws {
         try replayJournal()
-        let held: PagedIndex = try index(indexFile)
+        let held: PagedIndex = try loadIndex(at: indexFile)
         try SnapshotOwners(cachedIn: store.directory, of: held).requireUsable(for: held, in: store.directory)
     }
 
     /// Checks that the offered volumes are the expected ones, and creates the `unfinished` marker file. The file is non-empty if
     /// an earlier transfer may have left stray files.
-    private func beginTransfer(with names: [String]) throws {
+    private func beginTransfer(volumeNames names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
         }
         try store.createDirectories()
-        let isClean = try !index(indexFile).root.volumes.isEmpty && FileStatus(unfinishedFile) == nil
+        let isClean = try !loadIndex(at: indexFile).root.volumes.isEmpty && FileStatus(unfinishedFile) == nil
         try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
     /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
-    private func index(_ path: String) throws -> PagedIndex {
+    private func loadIndex(at path: String) throws -> PagedIndex {
         guard FileStatus(path) != nil else { return emptyIndex }
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
-        if IndexRoot.isRoot(bytes) {
+        if IndexRoot.isEncodedRoot(bytes) {
             return PagedIndex((try? IndexRoot(canonical: bytes)) ?? IndexRoot(), in: store.directory)
         }
         guard let whole = try? SnapshotIndex(canonical: bytes) else { return emptyIndex }
         try store.createDirectories()
         _ = try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT)
         let paged = try PagedIndex(whole, in: store.directory)
-        try sync(pages: paged, since: emptyIndex, files: [], and: [])
+        try syncToDisk(pages: paged, since: emptyIndex, files: [], otherPaths: [])
         try KeyFiles.replace(path, paged.root.encoded())
         return paged
     }
 
     // MARK: Updating
 
-    private func update(
+    private func updateStore(
         to new: PagedIndex, isPaged: Bool, isDraft: Bool, over link: some SnapshotLink,
         _ willCommit: () throws -> Void
     ) throws {
-        var old = try index(indexFile)
+        var old = try loadIndex(at: indexFile)
         defer {
             // After an interruption, retain the new files for a resume, unless the disk has filled up.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.requireSpace(1, at: store.directory)) == nil
             {
-                try? removeUnreferenced(keeping: [index(indexFile)])
+                try? removeUnreferenced(keeping: [loadIndex(at: indexFile)])
             }
             // Delete the journal last, because the space that it frees would hide that the disk is full.
             if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
-        let wanted: [WantedFile]
+        let wanted: [RequestedFile]
         do { wanted = try planTransfer(new, since: old, isDraft: isDraft, link) } catch let damage
             as PagedIndex.CorruptionError
         {
@@ -164,12 +164,14 @@ struct CopyReceiver {
         // Preallocate the blocks, so that the journal replay can't run out of space midway.
         for file in wanted where !file.isNew {
             let node = try new.node(file.id)?.node
-            let target = try? SnapshotFile(SnapshotStore.file(file.id, in: store.directory), O_WRONLY)
+            let target = try? SnapshotFile(
+                SnapshotStore.contentFilePath(ofNode: file.id, in: store.directory), O_WRONLY)
             for block in file.blocks {
                 try target?.preallocate(node?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             }
         }
-        try sync(pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), and: [journalFile])
+        try syncToDisk(
+            pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), otherPaths: [journalFile])
         try willCommit()
         try KeyFiles.replace(nextFile, new.root.encoded())
         try replayJournal()
@@ -181,7 +183,7 @@ struct CopyReceiver {
         _ new: PagedIndex, since old: PagedIndex, isDraft: Bool, _ link: some SnapshotLink
     )
         throws
-        -> [WantedFile]
+        -> [RequestedFile]
     {
         try fetchPages(new.groups(notIn: old), into: new, link)
         try fetchPages(new.references(notIn: old).pages, into: new, link)
@@ -191,18 +193,18 @@ struct CopyReceiver {
             }
         }
         if FileStatus(unfinishedFile)?.size != 0 { try removeUnreferenced(keeping: [old, new]) }
-        var wanted: [WantedFile] = []
+        var wanted: [RequestedFile] = []
         var bytes = 0
         var owners = try SnapshotOwners(cachedIn: store.directory, of: old)
         try new.forEachChange(since: old) { id, former, node in
-            if let node { owners.add(node) }
+            if let node { owners.includeOwners(of: node) }
             guard let node, node.isFile, case let isNew = former?.isFile != true, isNew || !isDraft else {
                 return
             }
-            let blocks = node.changedBlocks(since: isNew ? try resumeFile(id, node) : former)
+            let blocks = node.changedBlocks(since: isNew ? try createOrResumeFile(id, node) : former)
             let size = blocks.reduce(0) { $0 + node.length(of: $1) }
             if isNew || !blocks.isEmpty {
-                wanted.append(WantedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
+                wanted.append(RequestedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
             }
             // Count journaled blocks twice, because they may need space in both the journal and their file.
             bytes += size * (isNew ? 1 : 2)
@@ -215,7 +217,7 @@ struct CopyReceiver {
     private func fetchPages(_ references: [IndexPage.Row], into index: PagedIndex, _ link: some SnapshotLink)
         throws
     {
-        let hashes = references.map(\.value).filter { (try? index.bytes(of: $0)) == nil }
+        let hashes = references.map(\.value).filter { (try? index.readPage(withHash: $0)) == nil }
         for start in stride(from: 0, to: hashes.count, by: CopyReceiver.requestMaximum) {
             let asked = Array(hashes[start...].prefix(CopyReceiver.requestMaximum))
             try link.send(HostMessage.pages(asked).encoded())
@@ -225,7 +227,7 @@ struct CopyReceiver {
                     throw CopyReceiver.hashMismatchError("page of the index")
                 }
                 try DiskSpace.requireSpace(page.count, at: store.directory)
-                try index.store(page, as: hash)
+                try index.writePage(page, withHash: hash)
             }
         }
     }
@@ -238,11 +240,12 @@ struct CopyReceiver {
     ///
     /// - Parameter end: the current length of the journal.
     private func receiveBlocks(
-        _ wanted: WantedFile, of index: PagedIndex, isDraft: Bool, _ journal: SnapshotFile, _ end: inout Int,
+        _ wanted: RequestedFile, of index: PagedIndex, isDraft: Bool, _ journal: SnapshotFile,
+        _ end: inout Int,
         _ link: some SnapshotLink
     ) throws {
         guard let node = try index.node(wanted.id)?.node else { throw HostMessage.unexpected }
-        let path = SnapshotStore.file(wanted.id, in: store.directory)
+        let path = SnapshotStore.contentFilePath(ofNode: wanted.id, in: store.directory)
         let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
@@ -259,8 +262,8 @@ struct CopyReceiver {
     /// Creates a new file, or reuses the part that an earlier transfer has written.
     ///
     /// - Returns: a node that describes the file's current contents.
-    private func resumeFile(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex.Node {
-        let path = SnapshotStore.file(id, in: store.directory)
+    private func createOrResumeFile(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex.Node {
+        let path = SnapshotStore.contentFilePath(ofNode: id, in: store.directory)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
         let file = try SnapshotFile(path, O_RDWR | O_CREAT)
@@ -277,11 +280,11 @@ struct CopyReceiver {
     /// Completes a committed update by replaying its journal. Idempotent, so it can be repeated after a crash at any point.
     func replayJournal() throws {
         guard FileStatus(nextFile) != nil else { return }
-        let new = try index(nextFile)
+        let new = try loadIndex(at: nextFile)
         guard !new.root.volumes.isEmpty else {
             throw CommandError("\(nextFile) is damaged", fix: "remove its directory")
         }
-        let old = try index(indexFile)
+        let old = try loadIndex(at: indexFile)
         let journal = try SnapshotFile(journalFile, O_RDONLY)
         var offset = 0
         var changed: [UInt64] = []
@@ -293,7 +296,7 @@ struct CopyReceiver {
                 return
             }
             let blocks = former == nil ? [] : node.changedBlocks(since: former)
-            let path = SnapshotStore.file(id, in: store.directory)
+            let path = SnapshotStore.contentFilePath(ofNode: id, in: store.directory)
             guard !blocks.isEmpty || (former?.size ?? FileStatus(path)?.size) != node.size else { return }
             let file = try SnapshotFile(path, O_WRONLY)
             try file.resize(node.size)
@@ -304,24 +307,27 @@ struct CopyReceiver {
             }
             changed.append(id)
         }
-        try sync(pages: emptyIndex, since: emptyIndex, files: changed, and: [])
+        try syncToDisk(pages: emptyIndex, since: emptyIndex, files: changed, otherPaths: [])
         let replaced = try old.references(notIn: new)
         guard DurableFileOperations.rename(nextFile, to: indexFile) else {
             throw DiskSpace.writeError(indexFile)
         }
         unlink(journalFile)
-        for id in gone { unlink(SnapshotStore.file(id, in: store.directory)) }
-        for reference in replaced.groups + replaced.pages { unlink(old.path(of: reference.value)) }
+        for id in gone { unlink(SnapshotStore.contentFilePath(ofNode: id, in: store.directory)) }
+        for reference in replaced.groups + replaced.pages { unlink(old.pagePath(forHash: reference.value)) }
     }
 
-    private func sync(pages new: PagedIndex, since old: PagedIndex, files: [UInt64], and others: [String])
+    private func syncToDisk(
+        pages new: PagedIndex, since old: PagedIndex, files: [UInt64], otherPaths others: [String]
+    )
         throws
     {
         let added = try new.references(notIn: old)
-        let pages = (added.groups + added.pages).map { new.path(of: $0.value) }
+        let pages = (added.groups + added.pages).map { new.pagePath(forHash: $0.value) }
         guard files.count + pages.count <= 256 else { return try DiskSpace.syncFileSystem(store.directory) }
         let directories = pages.isEmpty ? [] : [store.directory + "/pages", store.directory + "/files"]
-        for path in files.map({ SnapshotStore.file($0, in: store.directory) }) + pages + others + directories
+        for path in files.map({ SnapshotStore.contentFilePath(ofNode: $0, in: store.directory) }) + pages
+            + others + directories
         {
             try DiskSpace.syncFile(path)
         }

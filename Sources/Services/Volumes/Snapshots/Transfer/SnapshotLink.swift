@@ -11,7 +11,7 @@ protocol SnapshotLink {
 }
 
 extension SnapshotLink {
-    func answer() throws -> HostMessage { try receiveResponse(within: HostLink.workSeconds) }
+    func awaitResponse() throws -> HostMessage { try receiveResponse(within: HostLink.workSeconds) }
 }
 
 extension HostLink: SnapshotLink {

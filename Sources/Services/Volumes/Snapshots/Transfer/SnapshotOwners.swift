@@ -27,7 +27,7 @@ struct SnapshotOwners: Equatable {
     private static let (userTag, groupTag): (UInt8, UInt8) = (2, 8)
 
     init(of index: PagedIndex) throws {
-        try index.forEachNode { _, named in add(named.node) }
+        try index.forEachNode { _, named in includeOwners(of: named.node) }
     }
 
     /// Loads the cached upper bound from the store, or computes it from `index` if there is none.
@@ -45,7 +45,7 @@ struct SnapshotOwners: Equatable {
 
     private init(user: UInt32, group: UInt32) { (self.user, self.group) = (user, group) }
 
-    mutating func add(_ node: SnapshotIndex.Node) {
+    mutating func includeOwners(of node: SnapshotIndex.Node) {
         (user, group) = (max(user, node.user), max(group, node.group))
         for attribute in node.attributes where attribute.name.starts(with: "system.posix_acl_".utf8) {
             // An ACL is a four-byte header, followed by entries that consist of tag, permissions, and a little-endian id.

@@ -22,7 +22,7 @@ struct SnapshotSender {
     var bytes: Int { Int(clamping: index.root.bytes) }
 
     init(_ snapshot: Snapshot) throws {
-        try self.init(snapshot.store, isDraft: snapshot.isDraft, readLive: snapshot.liveReader?.read)
+        try self.init(snapshot.store, isDraft: snapshot.isDraft, readLive: snapshot.liveReader?.readBlocks)
     }
 
     init(_ store: SnapshotStore, isDraft: Bool, readLive: LiveReader?) throws {
@@ -37,7 +37,7 @@ struct SnapshotSender {
     /// Offers the snapshot, and returns once the other host has it on disk. After a draft, the link can't be reused.
     func send(_ offer: HostMessage, over link: some SnapshotLink) throws {
         try link.send(offer.encoded())
-        switch try link.answer() {
+        switch try link.awaitResponse() {
         case .done: return
         case .morePages:
             try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())
@@ -49,14 +49,14 @@ struct SnapshotSender {
         var progress = TransferProgress(
             "sent to \(link.otherHost)", at: MonotonicTime.millisecondsExcludingSuspend())
         while true {
-            switch try link.answer() {
-            case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }
+            switch try link.awaitResponse() {
+            case .pages(let hashes): for hash in hashes { try link.send(try index.readPage(withHash: hash)) }
             case .expecting(let bytes): progress.expected = Int(clamping: bytes)
             case .blocks(let files):
                 for numbers in files {
-                    try read(blocks: numbers) { block in
+                    try forEachBlock(blocks: numbers) { block in
                         try link.send(block)
-                        if let line = progress.add(
+                        if let line = progress.recordTransferredBytes(
                             block.count, at: MonotonicTime.millisecondsExcludingSuspend())
                         {
                             UserNotices.send(line)
@@ -65,7 +65,7 @@ struct SnapshotSender {
                 }
             case .done:
                 // Consume the error that the receiver sends after a draft, which isn't a valid copy.
-                if isDraft { _ = try? link.answer() }
+                if isDraft { _ = try? link.awaitResponse() }
                 return
             default: throw HostMessage.unexpected
             }
@@ -75,7 +75,7 @@ struct SnapshotSender {
     /// Calls `body` with each requested block.
     ///
     /// - Parameter numbers: a file's node id, followed by its block numbers.
-    private func read(blocks numbers: [UInt64], _ body: ([UInt8]) throws -> Void) throws {
+    private func forEachBlock(blocks numbers: [UInt64], _ body: ([UInt8]) throws -> Void) throws {
         guard numbers.count > 1 else { return }
         guard let node = try index.node(numbers[0])?.node, node.isFile,
             numbers.dropFirst().allSatisfy({ $0 < node.blocks })
@@ -89,7 +89,8 @@ struct SnapshotSender {
             }
             return
         }
-        let file = try SnapshotFile(SnapshotStore.file(numbers[0], in: index.directory), O_RDONLY)
+        let file = try SnapshotFile(
+            SnapshotStore.contentFilePath(ofNode: numbers[0], in: index.directory), O_RDONLY)
         for block in blocks {
             try body(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
         }

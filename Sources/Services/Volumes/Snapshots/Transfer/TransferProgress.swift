@@ -22,7 +22,7 @@ package struct TransferProgress {
     }
 
     /// Adds transferred bytes, and returns a progress line if one is due. The interval between lines grows to at most a minute.
-    mutating func add(_ bytes: Int, at now: Int) -> String? {
+    mutating func recordTransferredBytes(_ bytes: Int, at now: Int) -> String? {
         sent = min(sent + bytes, expected ?? .max)
         guard now >= dueAt else { return nil }
         dueAt = now + min(60_000, max(2_000, (now - begin) / 5))
@@ -45,7 +45,8 @@ package struct TransferProgress {
 
 extension HostLink {
     /// Sends `HostMessage.renew` to the volume's home host, and prints the progress that it reports.
-    package func renew(_ volume: String, to host: String, isLast: Bool, workloads: [String] = []) throws
+    package func requestCopyUpdate(_ volume: String, to host: String, isLast: Bool, workloads: [String] = [])
+        throws
         -> HostMessage
     {
         var answer = try request(

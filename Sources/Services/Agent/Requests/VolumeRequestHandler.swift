@@ -1,0 +1,364 @@
+// Answers another host's requests about volumes. Each request is authorized against this host's deployment orders and the peer's
+// certificates.
+
+import AgentLogic
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Orders
+import Placement
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+final class VolumeRequestHandler {
+    private static let orderTimeoutMilliseconds: Int = 5_000
+
+    private let link: HostLink
+    private let paths: MeshPaths
+    private let own: HostPeer
+    let hosts: DomainHosts
+    /// The link to the destination host of a move, retained from the first copy pass for the final one.
+    private var target: HostLink?
+    private let move = MoveSnapshotSource()
+    /// The signed orders that restart a paused service. See `ServicePause`.
+    private var resumptions: [[UInt8]] = []
+
+    init(_ link: HostLink, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
+            throw CommandError("the host is not connected to the other hosts yet", fix: "try again")
+        }
+        self.link = link
+        self.paths = paths
+        self.own = own
+        self.hosts = hosts
+    }
+
+    func resumePausedServices() {
+        ServicePause.submitResumptionOrders(resumptions, hosts)
+        resumptions = []
+    }
+
+    /// Stores the signed orders that `resumePausedServices` submits to restart the volume's services.
+    func storeResumeOrders(_ orders: [[UInt8]], for volume: String) throws {
+        _ = try authorizedGroup(volume)
+        resumptions = orders
+    }
+
+    /// Returns the group that uses `volume`. Waits up to 5 s for `isExpected`, because a request can arrive before the order that
+    /// caused it.
+    ///
+    /// - Returns: the current group, even if it doesn't satisfy `isExpected`.
+    private func waitForGroup(withVolume volume: String, until isExpected: (VolumeGroup) -> Bool) throws
+        -> VolumeGroup
+    {
+        var found: VolumeGroup?
+        hosts.runner.wait(
+            deadline: MonotonicTime.millisecondsExcludingSuspend() + Self.orderTimeoutMilliseconds
+        ) {
+            found = try? hosts.volumeGroup(withVolume: volume)
+            return found.map(isExpected) ?? false
+        }
+        return try found ?? hosts.volumeGroup(withVolume: volume)
+    }
+
+    /// Returns the group that uses `volume`, after verifying that the peer may operate it or is this host.
+    ///
+    /// - Parameters:
+    ///   - isHome: whether this host must be the volume's home host.
+    ///   - workloads: the members that the peer expects the group to have; empty for any.
+    func authorizedGroup(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws
+        -> VolumeGroup
+    {
+        func hasExpectedMembers(_ group: VolumeGroup) -> Bool {
+            workloads.isEmpty || group.workloads == workloads
+        }
+        let group: VolumeGroup = try waitForGroup(withVolume: volume) {
+            (!isHome || $0.home == own.host) && hasExpectedMembers($0)
+        }
+        guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
+            throw CommandError(
+                "\(link.peer.host) has no operator key for \(group.title)",
+                fix: "run this command on a manager (see mesh hosts)")
+        }
+        guard !isHome || group.home == own.host else {
+            throw CommandError(
+                "the hosts disagree on where the data is: "
+                    + "that host expects \(group.title) on \(group.home)", fix: "try again")
+        }
+        guard hasExpectedMembers(group) else {
+            throw CommandError(
+                "the hosts disagree on which services move with \(volume): "
+                    + "that host expects \(group.workloads.joined(separator: ", "))", fix: "try again")
+        }
+        return group
+    }
+
+    private func requireInvitedToRun(_ group: VolumeGroup) throws {
+        guard own.mayRun(group.workloads) else {
+            throw CommandError(
+                "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+        }
+    }
+
+    // MARK: Requests to a host that stores a copy
+
+    /// Returns whether this host's copy is the snapshot with this digest. If not, the volume's home host has to offer the snapshot.
+    func confirmCopyUnchanged(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+        let record: VolumeRecord = try validatedRecord(record)
+        return try StoredVolumeCopy(of: record.volumes, paths).confirmUnchanged(record, digest)
+    }
+
+    /// Validates a copy record from the volume's home host, and returns it in the form in which this host stores it.
+    private func validatedRecord(_ record: VolumeRecord) throws -> VolumeRecord {
+        var record = record
+        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.currentMilliseconds
+        let peer: HostPeer = link.peer
+        func matches(_ group: VolumeGroup) -> Bool {
+            group.home == peer.host && record.volumes.allSatisfy(group.volumes.contains)
+                && record.workloads == group.workloads
+        }
+        let group: VolumeGroup = try waitForGroup(withVolume: record.volumes.first ?? "", until: matches)
+        // A previous home host that doesn't know of its successor must not overwrite the successor's copies.
+        guard matches(group), record.source == peer.host, peer.mayRun(group.workloads) else {
+            throw CommandError(
+                "the host rejected the copy, which doesn't match its deployment: "
+                    + "it expects \(group.title) on \(group.home)",
+                fix: "run mesh ps --wide on that host")
+        }
+        try requireInvitedToRun(group)
+        return record
+    }
+
+    func receiveCopy(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+        let record: VolumeRecord = try validatedRecord(offered)
+        let peer: HostPeer = link.peer
+        guard processor == CopySender.cpuArchitecture else {
+            throw CommandError(
+                "the host's architecture is \(CopySender.cpuArchitecture), but the data is from \(processor)",
+                fix: "add a host with the same architecture")
+        }
+        let records = VolumeRecords(paths: paths)
+        if records.copyRecords(containing: record.volumes).isEmpty {
+            fetchPrerequisites(of: record)
+            // Validate again, because the volume's home host may have changed during a long fetch.
+            _ = try validatedRecord(offered)
+        }
+        if let newer = records.copyRecords(containing: record.volumes).first(where: {
+            CopyRules.verdict(on: record, over: $0) == .refuse
+        }) {
+            throw CommandError(
+                "the host has a copy of newer data, from \(newer.source)",
+                fix: "if that copy isn't needed, run on that host: mesh volume remove \(newer.volumes[0])")
+        }
+        do {
+            let copy = try StoredVolumeCopy(of: record.volumes, paths)
+            // Read the record again under the copy's lock, because only that value is authoritative.
+            if let held = copy.record,
+                CopyRules.verdict(on: record, over: held) != .replace
+            {
+                try copy.setAside(held)
+            }
+            try copy.receive(record, digest, over: link)
+        }
+        // Retire the superseded copies from the time when the service had a different set of volumes.
+        for older in records.copyRecords(containing: record.volumes) where older.volumes != record.volumes {
+            guard
+                CopyRules.isSuperseded(
+                    older, by: record, localCopies: records.copyRecords(containing: older.volumes),
+                    try hosts.volumeGroups())
+            else { continue }
+            try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAside(
+                homeLineages: record.lineages, home: peer.host, splittingOff: try unmountedVolumes(of: older))
+        }
+    }
+
+    private func unmountedVolumes(of copy: VolumeRecord) throws -> [String] {
+        CopyRules.unmountedVolumes(
+            of: copy, localCopies: VolumeRecords(paths: paths).copyRecords(containing: copy.volumes),
+            try hosts.volumeView())
+    }
+
+    /// Fetches the images and project files that may exist only on the volume's home host. Users who see a listed copy expect the
+    /// service to survive the loss of that host.
+    ///
+    /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry both steps.
+    private func fetchPrerequisites(of record: VolumeRecord) {
+        let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
+        var home: DomainHosts.Host?
+        // Wait, because a new host may not yet have the home host's status or the orders' encrypted parts, which name the images
+        // and files.
+        let group: VolumeGroup? = try? waitForGroup(withVolume: record.volumes[0]) { group in
+            home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
+            return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
+        }
+        // Skip the fetch if the home host is shutting down, because it has time only for its data.
+        guard let group, home?.hostStatus.duty != .drained else { return }
+        do {
+            _ = try ProjectArchiveTransfer(paths).fetchArchives(
+                Set(group.members.flatMap(\.spec.projectDirectories).map(\.digest)))
+            try StandbyImages.fetchImages(.withoutRegistry, ofNamespaces: namespaces, paths)
+        } catch {
+            AgentLog.write("preparing for the first copy of \(group.title): \(CommandError(error))")
+        }
+    }
+
+    func prepareToRun(_ group: VolumeGroup) throws {
+        try requireInvitedToRun(group)
+        for member in group.members {
+            let described = member.spec.paths.filter { !$0.hasPrefix("/") }
+            let failure =
+                described.isEmpty
+                ? "" : CDIDeviceCatalog(paths.deviceDirectories).containerEdits(forDevices: described).failure
+            guard failure.isEmpty else {
+                throw CommandError(failure, fix: "\(member.spec.workload) needs this device")
+            }
+            if let path = member.spec.paths.first(where: {
+                $0.hasPrefix("/") && member.spec.requiresHostPath($0) && FileStatus($0) == nil
+            }) {
+                throw CommandError(
+                    "\(path) does not exist, but \(member.spec.workload) mounts it",
+                    fix: "copy it to that host: mesh moves only the mounts that hold data")
+            }
+            try StandbyImages.fetchImages(for: member.spec, paths)
+        }
+    }
+
+    func adoptCopy(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
+        try requireInvitedToRun(group)
+        let records = VolumeRecords(paths: paths)
+        guard let record = records.copyRecords(containing: group.volumes).first, record.time >= time else {
+            let lineages = LineageRecords(paths: paths)
+            // Succeed if these volumes were already adopted with another group of the lost home host that shared the same copy.
+            if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
+                group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
+            {
+                return
+            }
+            throw CommandError(
+                "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
+        }
+        // Skip this check if the home host's volume is blocked, because then the user has chosen this copy and no move is under way.
+        if !isLoss, try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil {
+            try requireNotRestored(since: record)
+        }
+        // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
+        // services that have just left this group.
+        let wanted: [String] =
+            isLoss
+            ? try hosts.volumeGroups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
+        try StoredVolumeCopy(of: record.volumes, paths).adoptAsLiveVolumes(
+            record, only: wanted.filter(record.volumes.contains),
+            splittingOff: isLoss ? try unmountedVolumes(of: record) : [],
+            takeover: isLoss ? record.makeTakeoverRecord(at: VolumeRecords.currentMilliseconds) : nil)
+    }
+
+    /// Throws if a volume was restored on this host after `copy` was made. A restore can finish during a move, and the move must
+    /// not overwrite the restored data.
+    private func requireNotRestored(since copy: VolumeRecord) throws {
+        for volume in copy.volumes {
+            guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,
+                own.lineage?.id != copy.lineages[volume]?.id ?? own.lineage?.id,
+                let status = FileStatus(ManagedVolume(volume, in: paths).directory, followsLink: false),
+                status.changed >= copy.time / 1_000
+            else { continue }
+            throw CommandError(
+                "\(volume) has been restored on this host since its copy was made",
+                fix: "see mesh ps; to drop the restored data, run there: mesh volume remove \(volume)")
+        }
+    }
+
+    /// Returns 1 for each path that exists, and 0 otherwise. Any operator may ask, because deploying a workload that mounts the
+    /// paths would reveal the same.
+    func existenceFlags(forPaths paths: [String]) throws -> [UInt8] {
+        guard !link.peer.operates.isEmpty else {
+            throw CommandError(
+                "\(link.peer.host) has no operator key",
+                fix: "run this command on a manager (see mesh hosts)")
+        }
+        return paths.map { FileStatus($0) == nil ? 0 : 1 }
+    }
+
+    func acceptCurrentData(_ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope) throws {
+        try requireInvitedToRun(group)
+        try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
+    }
+
+    /// Deletes or sets aside this host's copies of a volume.
+    ///
+    /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
+    func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
+        let peer: HostPeer = link.peer
+        let home = (try? hosts.volumeGroup(withVolume: volume))?.home
+        for record in VolumeRecords(paths: paths).copyRecords(containing: [volume]) {
+            guard
+                peer.mayOperate(record.workloads)
+                    || peer.mayRun(record.workloads) && peer.host == home ?? record.source
+            else {
+                throw CommandError(
+                    "the host's copy of \(volume) is not from \(peer.host)",
+                    fix: "remove the copy on that host: mesh volume remove \(volume)")
+            }
+            let copy = try StoredVolumeCopy(of: record.volumes, paths)
+            if lineages.isEmpty {
+                try copy.remove(record)
+            } else {
+                try copy.removeOrSetAside(
+                    homeLineages: lineages, home: peer.host, splittingOff: try unmountedVolumes(of: record))
+            }
+        }
+    }
+
+    // MARK: Requests to a volume's home host
+
+    func restoreSetAsideVolume(_ title: String) throws -> [String] {
+        let group: VolumeGroup = try authorizedGroup(String(title.prefix { $0 != "@" }), isHome: true)
+        try ManagedVolume(title, in: paths).restoreSetAsideVersion(paths)
+        return BindMountOriginDirectory.restoreOriginalPaths(of: group, paths)
+    }
+
+    /// Applies file edits to a volume, even if the workload isn't deployed yet. An operator could make the same changes by
+    /// deploying a workload that mounts the volume.
+    func applyFileEdits(to volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
+        let managed = ManagedVolume(volume, in: paths)
+        guard link.peer.mayOperate([workload]), workload.hasPrefix(managed.namespace + "/"),
+            (try? ConfigurationGrammar.parseVolumeName(managed.name)) != nil
+        else {
+            throw CommandError(
+                "\(link.peer.host) has no operator key for \(workload)",
+                fix: "run this command on a manager (see mesh hosts)")
+        }
+        return try EditWriter.applyEditsInWorker(edits, on: managed, paths)
+    }
+
+    func updateCopies(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
+        guard !host.isEmpty else {
+            return try CopySender.updateCopies(group, in: try hosts.volumeView(), tries: 5, paths)
+        }
+        if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
+            throw CommandError(
+                "a program is still writing to the volume",
+                fix: "find it with mesh status on the volume's host, and stop it")
+        }
+        let paths = paths
+        let link =
+            try target.flatMap { $0.peer.host == host ? $0 : nil }
+            ?? CommandError.withHostPrefix(host) { try HostLink(to: host, paths) }
+        let sender = try CopySender(group, tries: 5, paths, move: move)
+        target = sender.isDraft ? nil : link
+        guard !isLast || !sender.isDraft else {
+            throw CommandError("a program has started writing to the volume", fix: "try again")
+        }
+        try CommandError.withHostPrefix(host) { try sender.send(over: link) }
+        if isLast {
+            // Errors are ignored, because a full disk may have no space for the receipt. The volumes are then set aside instead
+            // of being removed.
+            try? KeyFiles.replace(CopySender.moveReceiptPath(group, paths), sender.moveReceipt(from: host))
+            RelocatedBindMount.saveListingsForMove(of: group, paths)
+            resumptions = []
+        }
+        return sender.renewalResponse([host])
+    }
+}

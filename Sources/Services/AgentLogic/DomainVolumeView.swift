@@ -1,0 +1,250 @@
+// A host's view of its domain's orders and host statuses, and the decisions about volumes' home hosts that follow from it.
+
+import Identity
+import Orders
+import Placement
+import Workloads
+
+/// A host's status and liveness, as seen from this host.
+package struct HostStatusAndLiveness: Sendable {
+    package let hostStatus: HostStatus
+    package let isAlive: Bool
+    /// The seconds since the host's last heartbeat. See `HostStatusWithLiveness.silence`.
+    package let silence: UInt64?
+    /// The workloads that the host was invited to run; empty if that isn't known.
+    package let names: [IdentityPattern]
+
+    package init(hostStatus: HostStatus, isAlive: Bool, silence: UInt64? = nil, names: [IdentityPattern] = [])
+    {
+        self.silence = silence
+        self.hostStatus = hostStatus
+        self.isAlive = isAlive
+        self.names = names
+    }
+
+    /// Returns true unless the host is known not to be invited to run the workload.
+    package func mayRun(_ name: WorkloadName) -> Bool { names.isEmpty || names.contains { $0.matches(name) } }
+}
+
+package struct DomainVolumeView {
+    package let list: PlacedWorkloadList
+    /// All hosts except those that were declared off or removed.
+    package let hosts: [HostStatusAndLiveness]
+    /// When each host was last seen, and the current time, in seconds since 1970.
+    private let seen: [String: Int]
+    let now: Int
+    private let former: [HostStatus]
+
+    package init(_ list: PlacedWorkloadList, hosts: [HostStatusAndLiveness], seen: [String: Int], now: Int) {
+        self.list = list
+        self.hosts = hosts
+        // Prefer the time of the last heartbeat, because a node considers a host present until their connection times out, which
+        // is much later.
+        let heard: [(String, Int)] = hosts.compactMap { host in
+            host.silence.map { (host.hostStatus.host, now - Int(clamping: $0)) }
+        }
+        self.seen = seen.merging(heard.filter { seen[$0.0] != nil }, uniquingKeysWith: min)
+        self.now = now
+        former = list.formerStatuses
+    }
+
+    /// Returns the view that the other hosts would have after missing `lost` for the duration of a lease, before any lease is renewed.
+    func simulatingLoss(_ lost: String) -> DomainVolumeView {
+        var list: PlacedWorkloadList = self.list
+        let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
+            ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.homeHost))
+        }
+        let others: [HostStatusAndLiveness] = hosts.map { host in
+            var status: HostStatus = host.hostStatus
+            for (name, term) in terms {
+                status.details.leases[name]?.isHeld = false
+                if term.holder == lost { status.details.leases[name]?.lapsed = term }
+            }
+            return HostStatusAndLiveness(
+                hostStatus: status, isAlive: host.isAlive && status.host != lost, silence: host.silence,
+                names: host.names)
+        }
+        if list.host == lost { list.host = others.first(where: \.isAlive)?.hostStatus.host ?? "" }
+        return DomainVolumeView(list, hosts: others, seen: seen.merging([lost: now]) { $1 }, now: now)
+    }
+
+    package func status(of host: String) -> HostStatus? {
+        hosts.first { $0.hostStatus.host == host }?.hostStatus
+    }
+
+    /// The hosts that were declared off and are connected again. Such a host reports itself as cordoned once it has received that
+    /// order.
+    package var returnedHosts: [String] {
+        former.filter { $0.duty == .cordoned && seen[$0.host].map { now - $0 <= 5 } == true }.map(\.host)
+            .sorted()
+    }
+
+    /// Returns the start time of a host's last known runner, even if the host has since been declared off.
+    package func lastRunnerStart(of host: String) -> UInt64? {
+        (status(of: host) ?? former.first { $0.host == host })?.begun
+    }
+
+    package func isAlive(_ host: String) -> Bool {
+        hosts.contains { $0.hostStatus.host == host && $0.isAlive }
+    }
+
+    /// Returns the locations of these volumes and their copies, including those on lost hosts.
+    ///
+    /// - Parameter home: the host where the workload last ran, which ranks first among equally old data.
+    package func copies(of volumes: [String], home: String) -> RankedVolumeCopies {
+        let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
+        return RankedVolumeCopies(
+            of: volumes, users: Set(users.map(\.workload)), on: hosts, former: former, seen: seen, home: home,
+            now: now)
+    }
+
+    /// Returns the data from which the group can fail over automatically if its home host is lost, or nil if a user has to decide.
+    package func failoverCopy(of group: VolumeGroup) -> RankedVolumeCopies.Copy? {
+        guard group.fixedMount == nil,
+            let copy = copies(of: group.volumes, home: group.home).failoverData(
+                lostHome: group.home, hasConfiguredCopies: true),
+            let status = status(of: copy.host), status.duty == .open, group.meetsConditions(status),
+            group.startFailureReason(on: status) == nil,
+            !lacksAwaitedWrites(copy, of: group.volumes, home: group.home)
+        else { return nil }
+        return copy
+    }
+
+    /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting,
+    /// or else the newest one.
+    package func restorableCopy(of volumes: [String], home: String) -> RankedVolumeCopies.Copy? {
+        let held: [RankedVolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
+        return held.first { !lacksAwaitedWrites($0, of: volumes, home: home) } ?? held.first
+    }
+
+    /// Returns whether the copy lacks writes for which the home host is waiting. Such a copy can exist because a home host whose
+    /// disk was rolled back or lost may send a copy before it learns of the newer writes.
+    private func lacksAwaitedWrites(_ copy: RankedVolumeCopies.Copy, of volumes: [String], home: String)
+        -> Bool
+    {
+        volumes.contains { volume in
+            guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
+                hold.reason == .behind || hold.reason == .foreign,
+                let ahead = status(of: hold.host)?.details.volumeCopies(containing: [volume]).first?.lineages[
+                    volume],
+                let own = copy.held?.lineages[volume]
+            else { return false }
+            return hold.reason == .behind ? !own.descends(from: ahead) : own.id != ahead.id
+        }
+    }
+
+    /// Returns the highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.
+    package func highestEpoch(of group: VolumeGroup) -> UInt64 {
+        let promised: [UInt64] = group.members.compactMap { list.lease(of: $0.spec.workload, hosts)?.epoch }
+        let stored: UInt64 = VolumeGroup.highestEpoch(of: group.volumes, hosts.map(\.hostStatus) + former)
+        return max(group.epoch, stored, promised.max() ?? 0)
+    }
+
+    /// Returns whether an order of a later epoch has moved one of this host's volumes to another home host. The order of a
+    /// service that shares the volume may then be stale, and its program must not start before that order is repaired.
+    package func hasMovedToAnotherHome(_ volumes: [String], after epoch: UInt64) -> Bool {
+        func lineageID(of volume: String, on host: String) -> UInt64? {
+            status(of: host)?.details.lineages?[volume]?.lineage?.id
+        }
+        let keys = Set(
+            list.works.filter { $0.homeHost == list.host && $0.volumes.contains(where: volumes.contains) }
+                .map(\.placement.data.group)
+        ).subtracting([""])
+        for work in list.works where work.homeHost != list.host && work.placement.data.epoch > epoch {
+            for volume in volumes where keys.contains(work.placement.data.group) {
+                guard let there = status(of: work.homeHost)?.details.lineages?[volume],
+                    there.chosenOver.map({ $0 >= epoch }) == true,
+                    there.lineage?.id == lineageID(of: volume, on: list.host)
+                else { continue }
+                return true
+            }
+            for volume in work.volumes where volumes.contains(volume) {
+                guard let own = lineageID(of: volume, on: list.host) else { continue }
+                // The order may arrive before the status that shows the volume on its new home.
+                let isUntold: Bool =
+                    status(of: work.homeHost)?.details.lineages.map { $0[volume] == nil } ?? false
+                if isUntold || own == lineageID(of: volume, on: work.homeHost) { return true }
+            }
+        }
+        return false
+    }
+
+    /// Returns the live hosts, other than `served`, that have a copy of the group that is more than ten minutes old. A younger
+    /// copy may be the start of a move.
+    package func hostsWithStaleCopies(of group: VolumeGroup, excluding served: [String]) -> [String] {
+        let limit = UInt64(max(0, now - 600)) * 1_000
+        return hosts.filter { host in
+            host.isAlive && !served.contains(host.hostStatus.host)
+                && host.hostStatus.details.volumeCopies(containing: group.volumes).contains {
+                    $0.time < limit
+                }
+        }.map(\.hostStatus.host)
+    }
+}
+
+extension PlacedWorkloadList {
+    /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
+    package func lease(of name: WorkloadName, _ hosts: [HostStatusAndLiveness]) -> LeaseAssessment? {
+        guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
+        else {
+            return nil
+        }
+        var living: [String: LeaseStatus] = [:]
+        for host in hosts where host.isAlive {
+            living[host.hostStatus.host] = host.hostStatus.details.leases[name]
+        }
+        return LeaseAssessment(
+            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.homeHost), living: living,
+            off: Set(formerStatuses.map(\.host)))
+    }
+}
+
+extension [HostStatusAndLiveness] {
+    /// Whether fewer than half of the hosts are alive.
+    package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
+
+    /// Whether a majority of the hosts is alive. A tie goes to the half with the first host by name, so that the two halves of a
+    /// partition can't both start a workload.
+    package var isMajorityAlive: Bool {
+        let living: [HostStatusAndLiveness] = filter(\.isAlive)
+        let first: String? = map(\.hostStatus.host).min()
+        return living.count * 2 > count
+            || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
+    }
+
+    /// Returns the hosts of which a majority must be alive before these workloads get their first home host. These are normally
+    /// the hosts that may run the workloads.
+    ///
+    /// All hosts are returned if exactly half of those are alive. All hosts are also returned while an operator host runs an
+    /// earlier release: that release counts all hosts, and majorities of two different sets needn't overlap.
+    package func quorumHosts(for names: [WorkloadName]) -> [HostStatusAndLiveness] {
+        let invited: [HostStatusAndLiveness] = filter { names.allSatisfy($0.mayRun) }
+        let hasEarlierOperator: Bool = contains { host in
+            host.hostStatus.details.generation < HostStatus.Details.projectsGeneration
+                && names.contains(where: host.hostStatus.details.mayDeploy)
+        }
+        return hasEarlierOperator || invited.count(where: \.isAlive) * 2 == invited.count ? self : invited
+    }
+}
+
+extension PlacementOrder.Subject {
+    /// Returns this order with the previous order's lease, or with a new one. A change of the home host increments the epoch,
+    /// because voters never grant one epoch to two hosts.
+    ///
+    /// - Parameter now: in milliseconds since 1970.
+    package func continuingLease(of last: WorkloadSpec?, at now: UInt64) -> Self {
+        guard case .run(var spec, let isStopped, let turn) = self, !spec.placement.home.isEmpty else {
+            return self
+        }
+        var data = spec.placement.data
+        data.leaseOrigin = last?.placement.data.leaseOrigin ?? data.leaseOrigin
+        if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
+            data.leaseOrigin = TakeoverLeaseIdentity(host: spec.placement.home, time: now)
+        }
+        if data.leaseOrigin != nil, let last, last.placement.home != spec.placement.home {
+            data.epoch = max(data.epoch, last.placement.data.epoch + 1)
+        }
+        spec.placement.data = data
+        return .run(spec, isStopped: isStopped, turn: turn)
+    }
+}

@@ -1,0 +1,197 @@
+// The locations of a workload's volumes and their copies, newest first: by epoch, then by when each was last in use. Does no I/O.
+//
+// A volume that a program is using is as recent as the last contact with its host. A copy is never newer than the volume that it
+// came from. A host of an earlier release doesn't report when a volume was in use, so its data ranks oldest.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct RankedVolumeCopies {
+    package struct Copy: Equatable, Sendable {
+        package enum HostAvailability {
+            case here
+            /// The host isn't responding.
+            case silent
+            /// An operator has declared the host permanently off.
+            case off
+        }
+
+        package let host: String
+        package let standing: HostAvailability
+        /// When the data was last in use, in seconds since 1970; nil if that is unknown.
+        package let usedAt: Int?
+        /// The data's epoch; nil for a volume that no order has claimed, such as a restored one, which is ranked by its time alone.
+        var epoch: UInt64?
+        /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
+        package var held: VolumeRecord?
+        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover may have been interrupted.
+        var isAdopted = false
+        /// The lineage IDs of the volumes that `VolumeStartCheck` hasn't blocked.
+        var ids: Set<UInt64> = []
+        /// The volumes that the services have gained since the copy was made. They would start empty.
+        package var lacking: [String] = []
+        /// For volumes that a failover created from a copy, the time of that copy.
+        var copiedAt: Int?
+    }
+
+    package let all: [Copy]
+    /// The copies that lack a volume, newest first. Only a user may choose them.
+    private let partial: [Copy]
+    private let now: Int
+
+    /// - Parameters:
+    ///   - users: the workloads that use one of the volumes.
+    ///   - former: the last statuses of hosts that were declared off.
+    ///   - seen: when each host was last seen, in seconds since 1970.
+    package init(
+        of volumes: [String], users: Set<WorkloadName>, on hosts: [HostStatusAndLiveness],
+        former: [HostStatus],
+        seen: [String: Int], home: String, now: Int
+    ) {
+        func copy(_ hostStatus: HostStatus, _ standing: Copy.HostAvailability) -> Copy? {
+            let here = volumes.filter(hostStatus.volumes.contains)
+            guard !here.isEmpty else { return nil }
+            var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
+            let isUsed = hostStatus.assignments.contains { slot, claim in
+                users.contains(slot.workload) && claim.standing != .completed
+            }
+            if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
+            let records: [VolumeLineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            // Include the lineage's epoch, because a service's first start sets it immediately. The volume record gets the epoch
+            // some seconds later, and only if the order is still current.
+            let started: UInt64 =
+                records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
+                .max() ?? 0
+            // Include the epoch that a restore replaced, because a previous home host's volume record has no epoch after a restore.
+            let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
+            let epoch: UInt64? = here.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map
+            {
+                max($0, started, restored)
+            }
+            var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
+            copy.isAdopted = records.contains { $0.chosenOver != nil }
+            copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
+            // Adoption removes the copy that it uses. A remaining copy of the same lineage is therefore newer, or the adoption
+            // was interrupted between two volumes. In both cases, ignore the adopted volumes.
+            let isUnfinished: Bool = hostStatus.details.volumeCopies(containing: volumes).contains { held in
+                held.lineages.values.contains { copy.ids.contains($0.id) }
+            }
+            return copy.isAdopted && isUnfinished ? nil : copy
+        }
+        let hostStatuses: [(HostStatus, Copy.HostAvailability)] =
+            hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
+        let needed = volumes.filter { volume in
+            hostStatuses.contains { $0.0.details.volumeRecord(of: volume) != nil }
+        }
+        let live: [Copy] = hostStatuses.compactMap { hostStatus, standing in
+            guard var found = copy(hostStatus, standing) else { return nil }
+            if found.isAdopted,
+                let note = volumes.compactMap({ hostStatus.details.volumeRecord(of: $0)?.takeover }).first(
+                    where: {
+                        $0.source == home
+                    })
+            {
+                found.copiedAt = Int((note.time - min(note.time, note.copyAge)) / 1_000)
+                found.lacking = needed.filter { !hostStatus.volumes.contains($0) }
+            }
+            return found
+        }
+        let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.volumeCopies(containing: volumes) }
+        let stored: [Copy] = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
+            hostStatus.details.volumeCopies(containing: volumes).map { record in
+                var found = Copy(
+                    host: hostStatus.host, standing: standing, usedAt: Int(record.time / 1_000),
+                    epoch: RankedVolumeCopies.effectiveEpoch(of: record, allCopies: records), held: record)
+                found.lacking = needed.filter { !record.volumes.contains($0) }
+                return found
+            }
+        }
+        let held: [Copy] = stored.filter(\.lacking.isEmpty)
+        partial = RankedVolumeCopies.sortedNewestFirst([], stored.filter { !$0.lacking.isEmpty }, home: home)
+        all = RankedVolumeCopies.sortedNewestFirst(live, held, home: home)
+        self.now = now
+    }
+
+    /// Returns a copy's epoch, including that of its lineages, because `mesh volume accept` and a restore give the data a later
+    /// epoch than its order has.
+    private static func effectiveEpoch(of copy: VolumeRecord, allCopies all: [VolumeRecord]) -> UInt64 {
+        // A 0.2.0 host stores no lineages, so use those of earlier copies from the same home host.
+        let known: [VolumeRecord] =
+            copy.lineages.isEmpty
+            ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
+            : [copy]
+        return max(copy.epoch, known.flatMap(\.lineages.values).map(\.point.epoch).max() ?? 0)
+    }
+
+    private static func sortedNewestFirst(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {
+        // Cap the epoch of other hosts' volumes that are older than the home host's last copy. A service that was reapplied while
+        // its previous home host was unresponsive continues in an earlier epoch than those stale volumes have.
+        let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
+        func epoch(of copy: Copy) -> UInt64? {
+            guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
+                let fromHome, used < fromHome.usedAt ?? 0
+            else { return copy.epoch }
+            return min(epoch, fromHome.epoch ?? epoch)
+        }
+        let highest = (live + held).compactMap(epoch).max() ?? 0
+        func recencySortKey(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
+            // Rank adopted data just below the volumes that it was copied from. It is no newer than they are, however recently it
+            // was adopted.
+            if copy.isAdopted,
+                let origin = live.first(where: {
+                    !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
+                        && $0.epoch ?? highest >= copy.epoch ?? 0
+                })
+            {
+                let time = min(copy.usedAt ?? 0, origin.usedAt ?? 0)
+                return (copy.epoch ?? origin.epoch ?? highest, time, .max - 1, 0)
+            }
+            let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
+            let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
+            return (
+                epoch(of: copy) ?? highest, time, copy.held?.time ?? .max,
+                copy.host == home ? 1 : 0
+            )
+        }
+        return (live + held).sorted {
+            recencySortKey($0) != recencySortKey($1)
+                ? recencySortKey($0) > recencySortKey($1) : $0.host < $1.host
+        }
+    }
+
+    /// Returns the newest data on a live host other than `host`.
+    package func newestOnLiveHost(excluding host: String) -> Copy? {
+        all.first { $0.standing == .here && $0.host != host }
+    }
+
+    /// Returns whether a host other than `host` has data that a restore or a failover has prepared for these volumes' next start.
+    package func hasAdoptedData(excludingHost host: String) -> Bool {
+        all.contains { $0.isAdopted && $0.host != host }
+    }
+
+    /// Returns the data that a user may accept instead of that on `host`: the newest complete copy, or else one that lacks a volume.
+    package func bestAcceptableCopy(excludingHost host: String) -> Copy? {
+        newestOnLiveHost(excluding: host) ?? partial.first { $0.standing == .here && $0.host != host }
+    }
+
+    /// Returns the data with which the workload may start, without further confirmation, after its home host was declared lost.
+    /// Returns nil if newer data exists on an unresponsive host. Newer data on `home` is ignored if the config requests copies
+    /// (`isCopied`).
+    package func failoverData(lostHome home: String, hasConfiguredCopies isCopied: Bool) -> Copy? {
+        guard let copy = newestOnLiveHost(excluding: home), copy.lacking.isEmpty else { return nil }
+        let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)
+        let isNewest = all.first { $0.host != home || !isAskedFor } == copy
+        return isNewest ? copy : nil
+    }
+
+    package func ageInSeconds(of copy: Copy) -> Int? {
+        (copy.copiedAt ?? copy.usedAt).map { max(0, now - $0) }
+    }
+
+    package func isAccepted(_ copy: Copy, by consent: ManualFailoverPlan.AcceptedDataLoss?) -> Bool {
+        guard case .older(let seconds)? = consent else { return false }
+        return ageInSeconds(of: copy).map { $0 <= seconds ?? -1 } ?? (seconds == nil)
+    }
+}

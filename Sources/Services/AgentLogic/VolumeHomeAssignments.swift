@@ -1,0 +1,139 @@
+// Tracks the home hosts of volumes during one command: those in the current orders, and those that the command has chosen.
+
+import Identity
+import Orders
+import Placement
+import Workloads
+
+package struct VolumeHomeAssignments {
+    /// The home hosts of each volume. A volume has several only in a `VolumeHomeConflict`.
+    private var homes: [String: Set<String>] = [:]
+    private var ordered: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:]
+    private var applied: [WorkloadName: WorkloadSpec] = [:]
+    /// For each volume, the applied workloads that mount it.
+    private var users: [String: Set<WorkloadName>] = [:]
+
+    /// For each workload that can share its project's snapshots, the group of workloads that would share them.
+    private var projects: [WorkloadName: HomeGroup] = [:]
+    /// The home host of each workload whose group has been placed.
+    var decided: [WorkloadName: String] = [:]
+    /// The number of new workloads assigned to each host.
+    var chosen: [String: Int] = [:]
+
+    /// - Parameter applied: the specs that are about to be deployed, without the volumes that mesh generates.
+    package init(standing works: [PlacedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
+        for work in works where !work.homeHost.isEmpty {
+            ordered[work.workload] = work
+            recordHome(work.volumes, on: work.homeHost)
+        }
+        updateAppliedSpecs(applied)
+    }
+
+    /// Replaces the applied specs with updated versions, which have the same volumes.
+    package mutating func updateAppliedSpecs(_ specs: [WorkloadSpec]) {
+        for spec in specs where spec.needsHome {
+            applied[spec.workload] = spec
+            for volume in spec.volumes { users[volume, default: []].insert(spec.workload) }
+        }
+    }
+
+    /// Finds the services that should share a home host, among the applied ones and those that are already deployed.
+    package mutating func findProjectGroups(
+        deployedSpecs current: [WorkloadSpec], hosts: [HostStatusAndLiveness]
+    ) {
+        let namespaces = Set(applied.keys.map(\.namespace))
+        var specs: [WorkloadSpec] =
+            applied.values
+            + current.filter { applied[$0.workload] == nil && namespaces.contains($0.workload.namespace) }
+        var keys: [[String]: String] = [:]
+        for spec in specs + current {
+            guard let backup = spec.placement.data.backup, !backup.usedKeyID.isEmpty else { continue }
+            keys[[spec.workload.namespace, backup.repository]] = backup.usedKeyID
+        }
+        for index in specs.indices {
+            specs[index].placement.home = ""
+            // Give a backup without a password the key ID of its destination. The grouping needs the ID now, and the deployment
+            // plan assigns it only later.
+            guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
+            let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
+            specs[index].placement.data.backup?.keyID = key
+        }
+        for (_, members) in SnapshotGroupPlanner(among: hosts).joinableGroups(specs) {
+            let project = HomeGroup(members)
+            for spec in members { projects[spec.workload] = project }
+        }
+    }
+
+    package func projectGroup(of name: WorkloadName) -> HomeGroup? { projects[name] }
+
+    /// Returns the eligible host that has the most volumes of the workload's project, or nil if no eligible host has any.
+    package func projectHome(of name: WorkloadName, _ view: DomainVolumeView) -> String? {
+        guard let project = projects[name] else { return nil }
+        var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
+        // Fall back to existing data, which may have outlived its orders.
+        if known.isEmpty {
+            known = project.volumes.compactMap { view.copies(of: [$0], home: "").all.first?.host }
+        }
+        let counts: [String: Int] = Dictionary(known.map { ($0, 1) }, uniquingKeysWith: +)
+        return view.hosts.filter { counts[$0.hostStatus.host] != nil && project.mayBecomeFirstHome($0) }.map(
+            \.hostStatus.host
+        )
+        .max { (counts[$0] ?? 0, $1) < (counts[$1] ?? 0, $0) }
+    }
+
+    package mutating func recordHome(_ volumes: [String], on home: String) {
+        for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
+    }
+
+    /// Returns the hosts that are a home of all these volumes, ignoring volumes without one. Returns nil if none has a home host.
+    package func commonHomeHosts(of volumes: [String]) -> Set<String>? {
+        let known: [Set<String>] = volumes.compactMap { homes[$0] }
+        return known.first.map { known.reduce($0) { $0.intersection($1) } }
+    }
+
+    /// Returns the workload together with all applied workloads that share volumes with it. The two sides of an existing
+    /// `VolumeHomeConflict` stay separate groups.
+    package func homeGroup(of spec: WorkloadSpec) -> HomeGroup {
+        var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
+        var rest: [WorkloadSpec] = [spec]
+        while let member = rest.popLast() {
+            for volume in member.volumes {
+                for name in users[volume] ?? [] where found[name] == nil {
+                    guard let other = applied[name], !haveDifferentHomes(member.workload, name, at: volume)
+                    else {
+                        continue
+                    }
+                    found[name] = other
+                    rest.append(other)
+                }
+            }
+        }
+        var group = HomeGroup(Array(found.values))
+        let volumes: Set<String> = Set(group.volumes)
+        for work in ordered.values where !volumes.isDisjoint(with: work.volumes) {
+            if found[work.workload] != nil { group.currentHomes.insert(work.homeHost) }
+            if applied[work.workload] == nil { group.others[work.workload] = work.homeHost }
+        }
+        group.others[spec.workload] = nil
+        return group
+    }
+
+    private func homeHost(of name: WorkloadName, usingVolume volume: String) -> String? {
+        ordered[name].flatMap { $0.volumes.contains(volume) ? $0.homeHost : nil }
+    }
+
+    private func haveDifferentHomes(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool
+    {
+        Set([first, second].compactMap { homeHost(of: $0, usingVolume: volume) }).count == 2
+    }
+
+    /// Returns a volume of the group that the current orders place on several hosts, if any.
+    func homeConflict(in group: HomeGroup) -> VolumeHomeConflict? {
+        VolumeHomeConflict.conflicts(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
+    }
+
+    /// Returns one home host for each of these volumes that has any.
+    func homeHosts(of volumes: [String]) -> [(volume: String, host: String)] {
+        Set(volumes).sorted().compactMap { volume in homes[volume]?.min().map { (volume, $0) } }
+    }
+}

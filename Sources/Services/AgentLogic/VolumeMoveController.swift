@@ -1,0 +1,176 @@
+// Decides the steps of moving a volume group to another host.
+//
+// Theory of operation
+//
+//   A move copies the data while the service runs, stops the service, sends the rest, and has the target turn its copy into
+//   the volumes. Only then does an order name the new home host. If anything fails before that, the service resumes where it
+//   was. A move to the group's current home host only puts the data of its bind mounts back at their original paths.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct VolumeMoveController {
+    package enum Step {
+        /// The target checks that it can run the group, and fetches the images.
+        case prepare
+        case send(isLast: Bool)
+        /// The home host receives the orders that would restart the group, and then the group is stopped (`ServicePause`).
+        case stop(VolumeGroup)
+        /// Wait, because the group's programs haven't exited yet.
+        case wait
+        /// The target turns the copy from the final pass into volumes.
+        case adopt
+        case returnToOrigin
+        /// The group is restarted on its current home host.
+        case resume
+        case rehome(VolumeGroup)
+    }
+
+    package enum Failure: Error {
+        /// Another command has changed the group's home host or volumes.
+        case changed
+        /// Another command has started the group on its old home host.
+        case started
+        case silentHome
+        case doesNotEnd
+    }
+
+    /// Copy passes are repeated until one takes less than this, because each pass leaves less to copy while the service is stopped.
+    private static let shortPass = MonotonicTime.Duration.seconds(1)
+    private static let passesMaximum = 4
+    /// How long to wait for the programs to exit, in addition to their own stop timeout.
+    private static let endingDuration = MonotonicTime.Duration.seconds(30)
+
+    /// The group with its orders from before the stop.
+    private var group: VolumeGroup
+    private let target: String
+    private let returns: Bool
+    private var last: (step: Step, since: MonotonicTime)?
+    private var passes = 0
+    private var endsBy: MonotonicTime?
+
+    /// Whether the group must be restarted on its old host if the move fails now.
+    package private(set) var resumesAfterFailure = false
+
+    /// - Parameter returns: whether bind mounts that originated on the target replace their original directories there.
+    package init(_ group: VolumeGroup, to target: String, returns: Bool) {
+        self.group = group
+        self.target = target
+        self.returns = returns
+    }
+
+    /// Returns the next step, or nil once the move is complete. Call this after the previous step has succeeded.
+    ///
+    /// - Parameter groups: the groups according to the current orders.
+    package mutating func nextStep(_ groups: [VolumeGroup], _ view: DomainVolumeView, at now: MonotonicTime)
+        throws(Failure) -> Step?
+    {
+        let isInPlace: Bool = target == group.home
+        let step: Step
+        switch last?.step {
+        case nil: step = isInPlace ? try makeStopStep(currentGroups: groups) : .prepare
+        case .prepare?: step = .send(isLast: false)
+        case .send(isLast: false)?:
+            passes += 1
+            let isShort: Bool = now - (last?.since ?? now) < VolumeMoveController.shortPass
+            step =
+                isShort || passes == VolumeMoveController.passesMaximum
+                ? try makeStopStep(currentGroups: groups) : .send(isLast: false)
+        case .wait? where (try? unchangedGroup(in: groups))?.members.allSatisfy(\.isStopped) == false:
+            // Abort, because another command has restarted the group. Any later stop would be that command's, and it could
+            // restart the group again while this move sets the new home host.
+            throw .started
+        case .stop?, .wait?:
+            step =
+                try !haveProgramsExited(view, at: now)
+                ? .wait : isInPlace ? .returnToOrigin : .send(isLast: true)
+        case .send(isLast: true)?: step = .adopt
+        case .adopt?: step = returns ? .returnToOrigin : try makeSetHomeStep(currentGroups: groups)
+        case .returnToOrigin?: step = isInPlace ? .resume : try makeSetHomeStep(currentGroups: groups)
+        case .resume?, .rehome?: return nil
+        }
+        last = (step, now)
+        return step
+    }
+
+    private func unchangedGroup(in groups: [VolumeGroup]) throws(Failure) -> VolumeGroup {
+        let found: [VolumeGroup] = groups.filter { $0.volumes.contains(group.volumes[0]) }
+        guard found.count == 1, found[0].home == group.home, found[0].volumes == group.volumes else {
+            throw .changed
+        }
+        return found[0]
+    }
+
+    private mutating func makeStopStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> Step {
+        group = try unchangedGroup(in: groups)
+        resumesAfterFailure = true
+        return .stop(group)
+    }
+
+    private mutating func haveProgramsExited(_ view: DomainVolumeView, at now: MonotonicTime) throws(Failure)
+        -> Bool
+    {
+        guard let home = view.status(of: group.home) else { throw .silentHome }
+        if group.assignments(on: home).isEmpty { return true }
+        guard view.isAlive(group.home) else { throw .silentHome }
+        let timeout: MonotonicTime.Duration = group.members.map(\.spec.stopTimeout).max() ?? .seconds(0)
+        let deadline: MonotonicTime = endsBy ?? now + timeout + VolumeMoveController.endingDuration
+        endsBy = deadline
+        guard now < deadline else { throw .doesNotEnd }
+        return false
+    }
+
+    /// Returns the step that sets the new home host. From here on, a failure doesn't resume the group on the old host. The new
+    /// order may take effect even if its response is lost, and the group would then run twice.
+    private mutating func makeSetHomeStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> Step {
+        resumesAfterFailure = false
+        guard try unchangedGroup(in: groups).members.allSatisfy(\.isStopped) else { throw .started }
+        return .rehome(group)
+    }
+}
+
+// MARK: - Choosing the target of a move
+
+extension VolumeGroup {
+    /// Returns the hosts that a drain tries, best first, or nil if a disruption budget allows no instance to be missing.
+    package func drainTargets(_ view: DomainVolumeView) -> [String]? {
+        guard
+            !members.contains(where: {
+                !$0.isStopped && $0.spec.placement.budget?.maximumUnavailable(of: 1) == 0
+            })
+        else { return nil }
+        return copyCandidateHosts(in: view.hosts).filter { view.status(of: $0)?.duty == .open }
+    }
+
+    /// Returns whether `host` is the origin of a bind mount whose data isn't currently at its original path.
+    package func isReturnToOrigin(to host: HostStatus) -> Bool {
+        mounts.contains { mount in
+            mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
+                && (home != host.host
+                    || host.details.lineages?["\(namespace)/\(mount.volume)"]?.location.isEmpty == true)
+        }
+    }
+
+    /// Returns a workload of another project that accesses the group's data on its home host, and would be left with a stale
+    /// directory after a move.
+    package func foreignWorkloadUsingData(on home: HostStatus, in specs: [WorkloadSpec]) -> (
+        workload: WorkloadName, path: String
+    )? {
+        let locations: [String] = volumes.compactMap { home.details.lineages?[$0]?.location }.filter {
+            !$0.isEmpty
+        }
+        for spec in specs.sorted(by: { $0.workload < $1.workload })
+        where spec.workload.namespace != namespace
+            && home.assignments.keys.contains(where: { $0.workload == spec.workload })
+        {
+            if let path = spec.paths.first(where: {
+                $0 != "/" && locations.contains(where: $0.overlaps(path:))
+            }) {
+                return (spec.workload, path)
+            }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,66 @@
+// A volume that loses copies, takeover or backups through a change of specs.
+
+import Identity
+import Workloads
+
+package struct VolumeProtectionLoss: Equatable, Sendable {
+    /// A setting that protects all volumes of a group.
+    package enum Protection: String, CaseIterable, Sendable {
+        case copies, takeover, backup
+    }
+
+    /// The volume's name, as `NAMESPACE/NAME`.
+    package let volume: String
+    /// The service that used the volume before the change.
+    package let workload: WorkloadName
+    package let protections: [Protection]
+    /// Whether any service still uses the volume after the change.
+    package let isMounted: Bool
+
+    /// Returns the volumes that lose a protection.
+    ///
+    /// - Parameters:
+    ///   - current: the specs of all current orders.
+    ///   - changed: the specs that will replace some of them.
+    package static func losses(from current: [WorkloadSpec], to changed: [WorkloadSpec])
+        -> [VolumeProtectionLoss]
+    {
+        let names = Set(changed.map(\.workload))
+        let before: [String: Set<Protection>] = protections(of: current)
+        let after: [String: Set<Protection>] = protections(
+            of: current.filter { !names.contains($0.workload) } + changed)
+        let namespaces = Set(names.map(\.namespace))
+        var seen: Set<String> = []
+        return current.filter { namespaces.contains($0.workload.namespace) }
+            .sorted { $0.workload < $1.workload }.flatMap { spec in
+                spec.dataVolumes.compactMap { volume -> VolumeProtectionLoss? in
+                    let lost: Set<Protection> = (before[volume] ?? []).subtracting(after[volume] ?? [])
+                    guard !lost.isEmpty, seen.insert(volume).inserted else { return nil }
+                    return VolumeProtectionLoss(
+                        volume: volume, workload: spec.workload,
+                        protections: Protection.allCases.filter(lost.contains),
+                        isMounted: after[volume] != nil)
+                }
+            }
+    }
+
+    private static func protections(of specs: [WorkloadSpec]) -> [String: Set<Protection>] {
+        let members: [VolumeGroup.Member] = specs.filter { !$0.volumes.isEmpty }.map { spec in
+            var member = VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
+            member.spec.placement.home = ""
+            return member
+        }
+        var found: [String: Set<Protection>] = [:]
+        for group in VolumeGroup.volumeSharingSubgroups(of: members) {
+            let held: [Protection] = Protection.allCases.filter { protection in
+                switch protection {
+                case .copies: group.copies > 1
+                case .takeover: group.takesOver
+                case .backup: !group.backups.isEmpty
+                }
+            }
+            for volume in group.volumes { found[volume] = Set(held) }
+        }
+        return found
+    }
+}

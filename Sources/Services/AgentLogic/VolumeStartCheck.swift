@@ -1,0 +1,182 @@
+// Verifies that a volume's directory holds the expected data, so that no program starts on empty or older data, and no such data
+// is copied.
+
+import Placement
+
+package struct VolumeStartCheck {
+    /// The observed state of a volume's directory.
+    package struct DirectoryState: Hashable, Sendable {
+        package var marker: VolumeIdentityMarker?
+        package var isEmpty: Bool
+        /// The disks that are mounted inside the volume. See `VolumeLineageRecord.disks`.
+        package var disks: [String] = []
+
+        package init(marker: VolumeIdentityMarker?, isEmpty: Bool) {
+            self.marker = marker
+            self.isEmpty = isEmpty
+        }
+    }
+
+    /// The maximum number of disks recorded per volume. The limit is needed because the record is part of every host status.
+    package static let disksMaximum = 16
+
+    /// The state of the volume's directory; nil if the directory is missing.
+    package var sighting: DirectoryState?
+    /// The volume's copies, and its directories on other hosts.
+    package var others: [VolumeReplica] = []
+    /// Whether a program is using the directory, or has just exited. If so, the volume isn't blocked for being empty or for
+    /// lacking writes that other hosts have.
+    package var isInUse = false
+    /// Whether there is evidence, other than its lineage record, that this host has had the volume.
+    package var wasHere = false
+    /// Whether the order was written for another machine with this host's name.
+    package var isOtherMachine = false
+    /// The epoch of the order that makes this host the volume's home; nil if no such order is known.
+    package var epoch: UInt64?
+
+    package init(sighting: DirectoryState?) { self.sighting = sighting }
+
+    /// Checks the directory against its stored record.
+    ///
+    /// - Parameter nonce: a random number, for a new lineage ID or point.
+    /// - Returns: the record to store, with a `hold` if the volume must not be used. If the record has a `markerToWrite`, write
+    ///   that marker to the directory first.
+    package func examineDirectory(_ stored: VolumeLineageRecord?, nonce: UInt64) -> VolumeLineageRecord {
+        var record: VolumeLineageRecord = stored ?? VolumeLineageRecord()
+        record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
+        if record.hold == nil, !isInUse { record.hold = blockerForNewerData(of: record) }
+        guard record.hold == nil else {
+            var held: VolumeLineageRecord = stored ?? VolumeLineageRecord()
+            held.hold = record.hold
+            return held
+        }
+        if let sighting {
+            if sighting.isEmpty, record.hadEntries { record.isSpool = true }
+            record.isMade = true
+            record.hadEntries = !sighting.isEmpty
+            record.disks = Array(
+                (record.disks + sighting.disks.filter { !record.disks.contains($0) }).prefix(
+                    VolumeStartCheck.disksMaximum))
+        }
+        if let epoch, let point = record.lineage?.point {
+            let wanted: UInt64 = max(epoch, record.chosenOver.map { $0 + 1 } ?? 0)
+            if point.epoch < wanted { record.lineage?.advanceVersion(toEpoch: wanted, nonce: nonce) }
+            if record.chosenOver != nil { record.wasChosen = true }
+            record.chosenOver = nil
+        }
+        return record
+    }
+
+    /// Assigns a lineage to a volume that has none: a new volume, one from an earlier release, or one whose record was lost.
+    /// Returns a start blocker if the volume's data seems to be missing.
+    private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64) -> VolumeLineageRecord
+        .StartBlocker?
+    {
+        if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
+            record.lineage = VolumeLineage(id: marker.id, point: marker.point)
+            record.marked = marker.point
+            return nil
+        }
+        record.lineage = VolumeLineage(id: nonce, point: VolumeVersion(epoch: 0, number: 0, nonce: nonce))
+        guard let sighting else {
+            return others.isEmpty && !wasHere && !isOtherMachine
+                ? nil : .init(.missing, host: others.first?.host ?? "")
+        }
+        guard sighting.isEmpty, !isInUse else { return nil }
+        let filled: VolumeReplica? = others.first(where: \.isFilledCopy)
+        return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
+    }
+
+    private func verifyMarker(_ record: inout VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
+        let holder: String = others.first(where: \.isCopy)?.host ?? ""
+        guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
+        if let marked = record.marked, let lineage = record.lineage {
+            guard let marker = sighting.marker, marker.id == lineage.id else {
+                return .init(.foreign, host: holder)
+            }
+            guard marker.point == marked || marked.isOlder(than: marker.point) else {
+                return .init(.older, host: holder)
+            }
+            // Adopt a later point from the marker. The marker is written before the record, and the disk with the record may have
+            // been rolled back separately.
+            if lineage.point.isOlder(than: marker.point) { record.lineage?.point = marker.point }
+            record.marked = marker.point
+        }
+        guard record.disks.allSatisfy(sighting.disks.contains) else { return .init(.unmounted, host: holder) }
+        let isEmptied: Bool = sighting.isEmpty && record.hadEntries && !record.isSpool && !isInUse
+        return isEmptied ? .init(.emptied, host: holder) : nil
+    }
+
+    /// Returns a start blocker if another copy of the volume has writes that this directory lacks, unless that copy was
+    /// explicitly overruled.
+    private func blockerForNewerData(of record: VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
+        guard let own = record.lineage else { return nil }
+        for other in others {
+            guard let lineage = other.lineage, !own.descends(from: lineage),
+                record.chosenOver.map({ lineage.point.epoch > $0 }) ?? true,
+                !(other.isOfOtherHome && hasWonHomeConflict(record, against: lineage))
+            else { continue }
+            if lineage.id == own.id {
+                if !lineage.point.isOlder(than: own.point) { return .init(.behind, host: other.host) }
+            } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.isSuccessor(of: own) {
+                return .init(.foreign, host: other.host)
+            } else if other.isChosen, own.point.isOlder(than: lineage.point) {
+                // A copy that a user has restored has a new lineage ID, but retains its point.
+                return .init(.behind, host: other.host)
+            }
+        }
+        return nil
+    }
+
+    /// Returns whether both sides of a partition have chosen a home host for the same epoch, and the order names this host. See
+    /// `HomeConflictResolver`.
+    private func hasWonHomeConflict(_ record: VolumeLineageRecord, against other: VolumeLineage) -> Bool {
+        guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
+        // An adopted copy of the same lineage can't win before it is used, because it is only an older state of the other home
+        // host's data.
+        if let over = record.chosenOver {
+            return own.id != other.id && [epoch, over + 1].allSatisfy { $0 == other.point.epoch }
+        }
+        return record.wasChosen && own.point.epoch == other.point.epoch && own.point.epoch <= epoch
+    }
+
+    /// Returns a record that accepts the directory as the volume, whatever it contains. The new lineage ID makes every other host
+    /// set its copy aside.
+    ///
+    /// - Parameter highest: the highest epoch of the order and of all the volume's copies and directories.
+    package func recordAcceptingDirectory(
+        _ stored: VolumeLineageRecord?, highestEpoch highest: UInt64, nonce: UInt64
+    )
+        -> VolumeLineageRecord
+    {
+        let epoch: UInt64 = max(highest, stored?.lineage?.point.epoch ?? 0)
+        var record = VolumeLineageRecord()
+        record.lineage = VolumeLineage(id: nonce, point: VolumeVersion(epoch: epoch, number: 0, nonce: nonce))
+        record.chosenOver = epoch
+        record.isMade = sighting != nil
+        record.hadEntries = sighting?.isEmpty == false
+        record.isSpool = stored?.isSpool == true
+        return record
+    }
+}
+
+extension VolumeLineageRecord {
+    /// Creates the record of a volume that was created from a copy.
+    ///
+    /// - Parameters:
+    ///   - lineage: the copy's lineage; nil if an earlier release sent the copy.
+    ///   - highest: the highest epoch of the order and of all the volume's copies and directories.
+    package init(adopting lineage: VolumeLineage?, over highest: UInt64, nonce: UInt64) {
+        self.init()
+        self.lineage =
+            lineage ?? VolumeLineage(id: nonce, point: VolumeVersion(epoch: 0, number: 0, nonce: nonce))
+        chosenOver = max(highest, lineage?.point.epoch ?? 0)
+        isMade = true
+    }
+
+    /// The marker that must be written to the directory before this record is stored; nil if none is needed.
+    package var markerToWrite: VolumeIdentityMarker? {
+        guard hold == nil, isMade, let lineage, marked?.epoch != lineage.point.epoch else { return nil }
+        return lineage.marker
+    }
+}

@@ -1,0 +1,130 @@
+// Stores registry logins and proxy settings for automatic image updates (`update:`). The runner has neither the user's session
+// nor the user's environment, so mesh stores these for as long as a workload follows a tag of the repository.
+//
+// Commands and scheduled updates run concurrently, so each change rereads the file under a lock.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+package struct RegistryCredentialStore {
+    /// The groups of related variables. If the environment sets any variable of a group, the stored values of that whole group
+    /// are ignored.
+    private static let variableGroups: [[String]] = [
+        ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"],
+        ["SSL_CERT_FILE", "SSL_CERT_DIR"],
+    ]
+
+    private let paths: MeshPaths
+
+    package init(_ paths: MeshPaths) {
+        self.paths = paths
+    }
+
+    /// The stored variables of each repository. The login is stored with them, under the key `login`.
+    private var entries: [String: [String: String]] {
+        let item: CBOR? = FileBytes.read(paths.registryAccessFile, followsLink: false).flatMap {
+            try? CBOR(canonical: $0)
+        }
+        return (item?.asMembers ?? [:]).mapValues { ($0.asMembers ?? [:]).compactMapValues(\.asText) }
+    }
+
+    private static func repositoryKey(_ name: ImageName) -> String { "\(name.registry)/\(name.repository)" }
+
+    /// The repositories whose tags managed workloads follow.
+    private var followedRepositories: Set<String> {
+        Set(
+            StoredOrders.specs(in: paths).values.filter(\.placement.update.isSet).flatMap(\.imageNames).map(
+                RegistryCredentialStore.repositoryKey))
+    }
+
+    package func isFollowedForUpdates(_ name: ImageName) -> Bool {
+        followedRepositories.contains(RegistryCredentialStore.repositoryKey(name))
+    }
+
+    func login(for name: ImageName) -> RegistryLogin? {
+        RegistryLogin(encoded: entries[RegistryCredentialStore.repositoryKey(name)]?["login"])
+    }
+
+    /// Returns the proxy and certificate variables to use. Each group comes from `own`, or from `kept` if `own` has none of its
+    /// variables, as may happen under sudo, cron or ssh.
+    static func mergedProxyVariables(current own: [String: String], stored kept: [String: String]) -> [String:
+        String]
+    {
+        variableGroups.reduce(into: [:]) { variables, group in
+            let source: [String: String] = group.contains { own[$0] != nil } ? own : kept
+            for variable in group { variables[variable] = source[variable] }
+        }
+    }
+
+    /// Stores this process's proxy settings, and the given login or else the user's. Stored values are retained if there is no new one.
+    package func storeLoginAndProxy(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
+        let login: RegistryLogin? = given ?? RegistryLogin.find(for: name)?.login
+        try paths.makeImageDirectories()
+        try updateEntries { entries in
+            let former: [String: String] = entries[RegistryCredentialStore.repositoryKey(name)] ?? [:]
+            var entry: [String: String] = RegistryCredentialStore.mergedProxyVariables(
+                current: ProcessEnvironment.environment(), stored: former)
+            entry["login"] = login?.encoded ?? former["login"]
+            entries[RegistryCredentialStore.repositoryKey(name)] = entry.isEmpty ? nil : entry
+        }
+    }
+
+    /// Stops other processes from removing unused entries until this process exits, because `mesh apply` stores a login before an
+    /// order uses its repository.
+    package func suspendUnusedEntryRemoval() {
+        try? paths.makeImageDirectories()
+        flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)
+    }
+
+    /// Runs `body` with the stored variables that this process lacks added to the environment.
+    func withStoredVariables<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value)
+        throws(CommandError)
+        -> Value
+    {
+        let own: [String: String] = ProcessEnvironment.environment()
+        let kept: [String: String] = RegistryCredentialStore.mergedProxyVariables(
+            current: own, stored: entries[RegistryCredentialStore.repositoryKey(name)] ?? [:]
+        ).filter { own[$0.key] == nil }
+        for (variable, value) in kept { setenv(variable, value, 1) }
+        defer { for variable in kept.keys { unsetenv(variable) } }
+        return try body()
+    }
+
+    /// Removes the entries of repositories that no workload follows any more.
+    ///
+    /// - Parameter removed: the workloads whose repositories are checked even during `suspendUnusedEntryRemoval`.
+    package func removeUnusedEntries(after removed: [WorkloadSpec] = []) {
+        guard FileStatus(paths.imagesDirectory) != nil else { return }
+        try? updateEntries { entries in
+            guard !entries.isEmpty else { return }
+            // Check the lock before reading the orders, so that the orders of an apply that has just finished are seen.
+            let lock: SnapshotFile? = try? SnapshotFile(paths.registryAccessLockFile, O_RDONLY)
+            let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
+            let swept: [String] =
+                isSuspended
+                ? removed.flatMap(\.imageNames).map(RegistryCredentialStore.repositoryKey)
+                : Array(entries.keys)
+            for key in Set(swept).subtracting(followedRepositories) { entries[key] = nil }
+        }
+    }
+
+    private func updateEntries(_ body: (inout [String: [String: String]]) -> Void) throws(CommandError) {
+        guard let lock = try? SnapshotFile(paths.imagesDirectory, O_RDONLY) else {
+            throw WriteFailure.unwritable(paths.registryAccessFile)
+        }
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        // Delete the temporary file, which a killed process may have left with logins in it.
+        unlink(paths.registryAccessFile + FileBytes.draftSuffix)
+        let former: [String: [String: String]] = entries
+        var changed: [String: [String: String]] = former
+        body(&changed)
+        guard changed != former else { return }
+        let item: CBOR = .textKeyedMap(changed) { .textKeyedMap($0, as: CBOR.text) }
+        try KeyFiles.replace(paths.registryAccessFile, item.encoded())
+    }
+}

@@ -1,0 +1,174 @@
+// Produces this host's response to an inspection query, in the same format for local commands and for other hosts.
+
+import HostClient
+import HostSupport
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct InspectionQueryHandler {
+    package let paths: MeshPaths
+    /// Returns whether the requester is authorized to see a workload, given as `NAMESPACE/NAME`.
+    package var covers: (String) -> Bool
+
+    package init(paths: MeshPaths, covers: @escaping (String) -> Bool = { _ in true }) {
+        self.paths = paths
+        self.covers = covers
+    }
+
+    package func response(to query: HostQuery) throws -> JSON {
+        switch query.kind {
+        case .flows: return openFlows(of: try visibleInstances(query.name))
+        case .endedFlows:
+            return endedFlows(in: visibleRecordFiles(query.name), last: query.details["last"].integer ?? 100)
+        case .refusals: return try refusalsReport(of: query.name)
+        case .edges: return try edgesReport(in: visibleRecordFiles(nil))
+        case .status:
+            let found = try visibleInstances(query.name, includingInternal: true)
+            let host = HostMetrics(paths)
+            return .object([
+                "instances": StatusReport.json(found, host), "ready": .bool(found.allSatisfy(\.isReady)),
+                "text": .text(StatusReport.text(found, host, isDetailed: query.name != nil)),
+            ])
+        case .ends:
+            let name = query.name ?? ""
+            let found = try visibleInstances(nil).filter { $0.matchesName(name) }
+            return .object([
+                "ends": .list(InspectionQueryHandler.instanceReports(for: found)),
+                "ended": .list(lastSavedConfigurations(of: name).map { .text($0.hex) }),
+            ])
+        case .processes: return try InstanceProcesses.answerProcessQuery(query, paths, mayOperate: covers)
+        case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .runs, .upgrade:
+            throw HostMessage.unexpected
+        }
+    }
+
+    /// Returns whether to report `workload`. The internal workloads that transport queries are hidden unless requested by name.
+    package func isShown(_ workload: String, requestedByName named: Bool) -> Bool {
+        covers(workload) && (named || !HostAgentSocketProvider.isHelperWorkload(workload))
+    }
+
+    private func visibleInstances(
+        _ name: String?, from all: [Instance]? = nil, includingInternal withCarriers: Bool = false
+    )
+        throws(CommandError) -> [Instance]
+    {
+        let instances = if let all { all } else { try Instance.all(in: paths) }
+        return instances.filter {
+            isShown($0.workload, requestedByName: withCarriers || name != nil)
+                && name.map($0.matchesName) ?? true
+        }
+    }
+
+    func visibleRecordFiles(_ name: String?, from all: [FlowRecordFile]? = nil) -> [FlowRecordFile] {
+        (all ?? FlowRecordFile.all(in: paths)).filter {
+            isShown($0.workload, requestedByName: name != nil) && name.map($0.matchesName) ?? true
+        }
+    }
+
+    /// Returns whether a workload of this name runs on this host or has flow records here.
+    package func knowsWorkload(_ name: String) -> Bool {
+        !visibleRecordFiles(name).isEmpty || (try? visibleInstances(name).isEmpty) == false
+    }
+
+    // MARK: Flows
+
+    private func openFlows(of instances: [Instance]) -> JSON {
+        let silent = instances.filter { (try? $0.status.get()) == nil }
+        return .object([
+            "flows": .list(
+                FlowRecordJSON.openFlows(of: instances).map {
+                    $0.flow.json(toldBy: $0.instance.workload, $0.instance.id)
+                }),
+            "silent": .list(silent.map { .text("\($0.workload) (\($0.label))") }),
+        ])
+    }
+
+    /// Returns the final records of the newest `last` flows that were closed, denied or refused. Only the end of each file is searched.
+    private func endedFlows(in files: [FlowRecordFile], last: Int) -> JSON {
+        var found: [JSON] = []
+        for file in files where found.count < last {
+            found += file.readLastFlows(bytes: InspectionQueryHandler.tailBytes).filter {
+                ["close", "denied", "refused"].contains($0.event)
+            }
+            .map { $0.json(toldBy: file.workload, file.instance) }
+        }
+        return .object(["flows": .list(FlowRecordJSON.newestRecords(last, of: found))])
+    }
+
+    /// Returns the caller-to-callee edges seen in the records `files` and in the currently open flows.
+    package func edgesReport(in files: [FlowRecordFile]) throws(CommandError) -> JSON {
+        var table = EdgeTable()
+        let unread = files.forEachLine { _, line in table.addRecordLine(line) }
+        for (_, flow) in FlowRecordJSON.openFlows(of: try visibleInstances(nil)) {
+            flow.json.bytes.withUnsafeBytes { table.addRecordLine($0, isLive: true) }
+        }
+        return table.report.addingMembers(["unread": .list(unread.map(JSON.text))])
+    }
+
+    // MARK: Refusals
+
+    private func refusalsReport(of name: String?) throws(CommandError) -> JSON {
+        let kept = FlowRecordFile.all(in: paths)
+        let running = try Instance.all(in: paths)
+        let files = visibleRecordFiles(name, from: kept)
+        let instances = try visibleInstances(name, from: running)
+        var refusals = RefusedConnectionList()
+        for file in files {
+            for flow in file.readLastFlows(bytes: InspectionQueryHandler.tailBytes) {
+                refusals.addIfRefused(flow, from: file)
+            }
+        }
+        if let name {
+            for file in visibleRecordFiles(nil, from: kept).filter({ !$0.matchesName(name) }).prefix(
+                InspectionQueryHandler.callersMaximum)
+            {
+                refusals.addRefusedCalls(to: name, from: file, bytes: InspectionQueryHandler.tailBytes / 8)
+            }
+        }
+        for instance in try self.visibleInstances(nil, from: running) { refusals.updateCounts(instance) }
+        var configurations: [WorkloadConfiguration] = instances.compactMap(\.configuration)
+        // If no instance is running, use its last saved configuration, because a program whose egress fails often exits before
+        // the user investigates.
+        if let name, instances.isEmpty {
+            configurations = lastSavedConfigurations(of: name).compactMap {
+                try? WorkloadConfiguration(canonical: $0)
+            }
+        }
+        let egress: [EgressProblem] = EgressProblem.problems(in: configurations)
+        return .object([
+            "known": .bool(!files.isEmpty || !instances.isEmpty),
+            "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
+            "states": .list(instances.compactMap(\.stateProblemJSON)),
+            "egress": .list(egress.map(\.json)),
+            "text": .text(instances.map(\.stateProblemText).joined() + egress.map(\.text).joined()),
+        ])
+    }
+
+    private func lastSavedConfigurations(of name: String) -> [[UInt8]] {
+        let workloads = Set(
+            FlowRecordFile.all(in: paths).filter { covers($0.workload) && $0.matchesName(name) }.map(
+                \.workload))
+        return workloads.sorted().compactMap { workload in
+            try? FileContent.read(paths.accessRulesFile(workload), atMost: 1 << 20)
+        }
+    }
+
+    /// The number of bytes read from the end of each records file, which covers a few hundred records.
+    private static let tailBytes = 1 << 18
+    /// The maximum number of other workloads' records files searched for calls to the named workload, newest first.
+    private static let callersMaximum = 64
+
+    /// Returns each instance's status, configuration and leaf certificate, in the format that `FlowParticipant` reads.
+    package static func instanceReports(for instances: [Instance]) -> [JSON] {
+        let configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) })
+        let certificates = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })
+        return instances.indices.map { index in
+            .object([
+                "instance": .text(instances[index].id), "status": instances[index].report,
+                "config": (try? configurations[index].get())?.json ?? .null,
+                "leaf": (try? certificates[index].get())?.json?["leaf"] ?? .null,
+            ])
+        }
+    }
+}

@@ -1,0 +1,140 @@
+// Decides which host generates the keys and orders the certificates that are due.
+//
+// The reachable hosts that are able to do so take turns in name order. The turn advances after each failure, and after five
+// minutes without progress. Before it acts, a host exchanges records with all others, because they may already have the
+// certificate, and they need the account to answer the challenge. If two hosts act concurrently, the only cost is a redundant
+// certificate.
+
+import AgentLogic
+import HostSupport
+import Orders
+import Primitives
+import SystemIO
+import Workloads
+
+package struct CertificateRenewalScheduler {
+    private enum Task {
+        case account
+        case authority
+        case order(CertificateOrder)
+
+        var id: String {
+            if case .order(let order) = self {
+                SiteCredentialRecord.id(.certificate, order.name)
+            } else {
+                "\(self)"
+            }
+        }
+    }
+
+    private static let turnMilliseconds = 300_000
+    private static let jobsMaximum = 2
+
+    private var jobs: [String: SiteBackgroundJob] = [:]
+    /// The combined digest of the sites and records, and the time since which a task has been due for that digest.
+    private var waiting: (digest: String, since: Int)?
+    /// The start time of the last round of record exchanges before a task. `subject` identifies the sites and the account that
+    /// the round distributed.
+    private var round: (subject: String, time: Int)?
+    private var pausesUntil = 0
+    /// The reason why a due task can't be performed.
+    private(set) var problem: CommandError?
+    /// The last time a host was removed from the domain. An older account key is replaced, because the removed host knows it.
+    var lastRemoval = 0
+
+    var isBusy: Bool { !jobs.isEmpty }
+    /// Whether a key or certificate is due to be created, by this host or another.
+    var hasDueTasks: Bool { waiting != nil }
+
+    /// Collects the results of finished jobs, and returns whether there were any.
+    mutating func reapFinishedJobs(at now: Int) -> Bool {
+        let count = jobs.count
+        for (id, job) in jobs {
+            guard let result = job.resultIfFinished() else { continue }
+            jobs[id] = nil
+            // Pause if the job couldn't even record its failure, as on a full disk, because the authority rate-limits attempts.
+            if case .failure(let error) = result {
+                problem = error
+                pausesUntil = now + CertificateRenewalScheduler.turnMilliseconds
+            }
+        }
+        return jobs.count < count
+    }
+
+    private func dueTasks(_ plan: SitePlan, _ store: SiteRecordStore) -> [Task] {
+        let now = WallTime.currentSeconds()
+        var tasks: [Task] = store[.authority] == nil && !plan.ownAuthorityNames.isEmpty ? [.authority] : []
+        let orders = plan.acmeNames.compactMap { CertificateOrder($0, in: plan) }
+        if !orders.isEmpty, store[.account].map({ $0.time <= lastRemoval && lastRemoval < now }) ?? true {
+            return tasks + [.account]
+        }
+        tasks += orders.filter { $0.isAttemptDue(in: store, at: now) }.map { .order($0) }
+        return tasks
+    }
+
+    /// Starts the due tasks for which it is this host's turn.
+    ///
+    /// - Parameters:
+    ///   - host: this host's name and capabilities.
+    ///   - isServing: whether Caddy is answering challenges with the current config.
+    mutating func startDueTasks(
+        _ plan: SitePlan, _ store: SiteRecordStore, _ peers: inout SiteExchangeScheduler,
+        host: (name: String, status: SiteStatus.PeerStatus),
+        isServing: Bool, at now: Int
+    ) {
+        guard now >= pausesUntil else { return }
+        let due = plan.isWanted ? dueTasks(plan, store) : []
+        problem = nil
+        guard !due.isEmpty else {
+            waiting = nil
+            round = nil
+            return
+        }
+        let sites = plan.digest(.domain) + plan.digest(.host)
+        if waiting?.digest != sites + store.digest { waiting = (sites + store.digest, now) }
+        let waited = now - (waiting?.since ?? now)
+        let hosts = peers.peerStatuses.merging([host.name: host.status]) { $1 }.filter(\.value.hasKeys)
+        var lack: CommandError?
+        let own = due.filter { task in
+            var able = hosts
+            var turn = waited / CertificateRenewalScheduler.turnMilliseconds
+            if case .order(let order) = task {
+                // Only this host can order for a locally deployed site, because other hosts don't know the site.
+                let isShared = plan.byName[order.name]?.first?.scope == .domain
+                able = hosts.filter { $1.hasLego && (isShared || $0 == host.name) }
+                turn += order.lastFailure(in: store)?.failures ?? 0
+            } else if plan.digest(.host) != "", host.status.hasKeys {
+                return true
+            }
+            if able.isEmpty {
+                lack =
+                    host.status.hasKeys
+                    ? SiteTool.lego.notInstalledError : CertificateRenewalScheduler.withoutKeys
+            }
+            return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
+        }
+        if peers.haveExchanged(at: now) { problem = lack }
+        // If it's another host's turn, wait 15 seconds, and then exchange records in case this host missed the result.
+        guard !own.isEmpty || waited > 15_000 && lack == nil else { return }
+        let subject = "\(sites) \(store[.account]?.rank ?? 0)"
+        if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {
+            round = (subject, now)
+            peers.scheduleExchanges(at: now)
+        }
+        guard isServing, peers.haveExchanged(since: round?.time, at: now) else { return }
+        for task in own where jobs[task.id] == nil && jobs.count < CertificateRenewalScheduler.jobsMaximum {
+            jobs[task.id] = SiteBackgroundJob {
+                switch task {
+                case .account: try store.addLocalRecords([try ACMEAccount.generateRecord()])
+                case .authority: try store.addLocalRecords([try PrivateSiteAuthority.makeRoot(store.paths)])
+                case .order(let order): try order.obtainAndStore(store)
+                }
+                return ""
+            }
+        }
+    }
+
+    package static let withoutKeys = CommandError(
+        "only a host that may run all workloads can obtain certificates",
+        fix: "apply the site on such a host (mesh hosts), and keep one running")
+}

@@ -1,0 +1,141 @@
+// Synchronizes `SiteCredentialRecord`s between two hosts over a `HostLink`: each sends the records that the other lacks.
+//
+// A host receives the keys for the names whose workloads it may run. Only a host that may run all workloads receives the keys of
+// the ACME account and of the private authority, and records are accepted only from such hosts.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Primitives
+import SystemIO
+import Workloads
+
+package struct SiteRecordExchange {
+    /// The message format of both requests and responses.
+    struct Message {
+        /// The rank (version number) of each record that the sender has, by record id.
+        var ranks: [String: UInt64] = [:]
+        var records: [SiteCredentialRecord] = []
+        /// In a request, a digest of the sites that both hosts may serve. Before responding, the receiver waits up to 8 s until
+        /// its Caddy serves these sites with all stored records.
+        var awaited = ""
+        /// In a response, whether the sender has lego installed. `problem` is the reason why the sender isn't serving its sites.
+        var hasLego = false
+        var problem = ""
+    }
+
+    private static let timeoutMilliseconds = 8_000
+
+    private let store: SiteRecordStore
+    private let plan: SitePlan
+    private let peer: HostPeer
+    /// The digest of the sites that both hosts may serve. Other sites are excluded because either host may be unable to read them.
+    private let commonDigest: String
+
+    private init(with peer: HostPeer, _ paths: MeshPaths) throws {
+        guard let runner = try RunnerClient(paths) else {
+            throw CommandError("mesh-runner isn't running", fix: "try again")
+        }
+        let routes = try SitePlan.currentRoutes(runner).routes
+        let both = [peer, HostPeer.localHost(paths) ?? peer]
+        store = try SiteRecordStore(paths)
+        plan = SitePlan(routes)
+        self.peer = peer
+        commonDigest = SitePlan(
+            routes.filter { route in both.allSatisfy { $0.mayRun(["\(route.workload)"]) } }
+        ).digest(.domain)
+    }
+
+    static func synchronize(with host: String, _ paths: MeshPaths) throws -> SiteStatus.PeerStatus {
+        let link = try HostLink(to: host, paths)
+        let exchange = try SiteRecordExchange(with: link.peer, paths)
+        func sendAndMergeReply(_ request: Message) throws -> Message {
+            try link.send(.sites(request.encoded()))
+            return try exchange.decodeAndMerge(try link.receiveBytesResponse(within: 60))
+        }
+        var second = exchange.makeMessage(
+            replyingTo: try sendAndMergeReply(exchange.makeMessage(replyingTo: nil)))
+        second.awaited = exchange.commonDigest
+        let answer = try sendAndMergeReply(second)
+        return SiteStatus.PeerStatus(
+            hasKeys: link.peer.mayRunEverything, hasLego: answer.hasLego, problem: answer.problem)
+    }
+
+    package static func handleRequest(_ bytes: [UInt8], from peer: HostPeer, _ paths: MeshPaths) throws
+        -> HostMessage
+    {
+        let exchange = try SiteRecordExchange(with: peer, paths)
+        let request = try exchange.decodeAndMerge(bytes)
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
+        while !request.awaited.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
+            let latest = try SiteRecordExchange(with: peer, paths)
+            if let status = SiteStatus(paths), latest.commonDigest == request.awaited,
+                status.domainPlan == latest.plan.digest(.domain), status.store == latest.store.digest
+            {
+                break
+            }
+            usleep(100_000)
+        }
+        exchange.store.reload()
+        var answer = exchange.makeMessage(replyingTo: request)
+        answer.hasLego = SiteTool.lego.path != nil
+        answer.problem = SiteStatus(paths)?.summary ?? ""
+        return .bytes(answer.encoded())
+    }
+
+    private func decodeAndMerge(_ bytes: [UInt8]) throws -> Message {
+        guard let message = Message(bytes) else { throw HostMessage.unexpected }
+        if peer.mayRunEverything { try store.merge(message.records) }
+        return message
+    }
+
+    private func makeMessage(replyingTo other: Message?) -> Message {
+        var message = Message(ranks: store.records.mapValues(\.rank))
+        guard let other else { return message }
+        message.records = store.records.values.compactMap {
+            SiteRecordExchange.permittedCopy(of: $0, for: peer, in: plan)
+        }
+        .filter {
+            $0.rank > other.ranks[$0.id] ?? 0
+        }
+        return message
+    }
+
+    /// Returns `record` as `peer` may receive it: complete, without its private key, or nil if `peer` may not have it.
+    static func permittedCopy(of record: SiteCredentialRecord, for peer: HostPeer, in plan: SitePlan)
+        -> SiteCredentialRecord?
+    {
+        guard !peer.mayRunEverything else { return record }
+        switch record.kind {
+        case .account, .authority:
+            var open = record
+            // Lower the rank of the keyless copy, so that the full record replaces it if the host later gains more rights.
+            (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
+            return open
+        case .certificate, .attempt:
+            return peer.mayRun((plan.byName[record.name] ?? []).map(\.workload.description)) ? record : nil
+        }
+    }
+}
+
+extension SiteRecordExchange.Message {
+    func encoded() -> [UInt8] {
+        CBOR.array([
+            .textKeyedMap(ranks, as: CBOR.unsigned), .array(records.map(\.cbor)),
+            .text(awaited),
+            .bool(hasLego), .text(problem),
+        ]).encoded()
+    }
+
+    init?(_ bytes: [UInt8]) {
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), let ranks = fields[0]?.asMembers
+        else { return nil }
+        try? self.init(
+            ranks: ranks.compactMapValues(\.asUnsigned),
+            records: fields.array(1).compactMap(SiteCredentialRecord.init),
+            awaited: fields.text(2), hasLego: fields.isTrue(3), problem: fields.text(4))
+    }
+}

@@ -1,0 +1,48 @@
+// Distinguishes a bind mount whose path now resolves elsewhere from one whose directory was replaced, emptied or not mounted.
+//
+// A deployment may point the link `current` at a new release, or apply a named project from another directory. As in Docker, the
+// service then gets the directory that the path resolves to. The previous directory is left unchanged.
+
+import Glibc
+import HostClient
+import HostSupport
+import SystemIO
+import Workloads
+
+struct BindMountMoveDetector {
+    private let record: String
+
+    init(_ volume: ManagedVolume, _ paths: MeshPaths) {
+        record = LineageRecords(paths: paths).bindParentSymlinkPath(of: volume.qualifiedName)
+    }
+
+    private var recordedParent: String? { ManagedVolume.target(ofLink: record) }
+
+    /// Returns whether the bind mount's parent directory now resolves to a different location.
+    ///
+    /// - Parameter former: the bind mount's path at the service's last start.
+    func hasMoved(from former: String, to path: String) -> Bool {
+        guard !former.isEmpty, !BindMountMoveDetector.hasBrokenLink(path) else { return false }
+        return recordedParent ?? BindMountMoveDetector.resolvedParent(of: former)
+            != BindMountMoveDetector.resolvedParent(of: path)
+    }
+
+    /// Records the resolved parent directory of `path`. A failure is harmless, because without the record a moved bind mount is
+    /// merely blocked.
+    func recordParent(_ path: String) {
+        let parent: String = BindMountMoveDetector.resolvedParent(of: path)
+        guard recordedParent != parent else { return }
+        unlink(record)
+        _ = symlink(parent, record)
+    }
+
+    private static func resolvedParent(of path: String) -> String {
+        FilePath.resolvingSymlinks(FilePath.directory(of: path))
+    }
+
+    /// Returns whether `path` passes through a broken symbolic link, whose target may be on a disk that isn't mounted.
+    private static func hasBrokenLink(_ path: String) -> Bool {
+        guard FileStatus(path) == nil else { return false }
+        return FileStatus(path, followsLink: false) != nil || hasBrokenLink(FilePath.directory(of: path))
+    }
+}

@@ -1,0 +1,118 @@
+// Manages the user's original directory of a bind mount. While that directory holds the data, the volume is a link to it. mesh
+// never deletes the directory, and renames it instead of overwriting it.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import SystemIO
+import Workloads
+
+package enum BindMountOriginDirectory {
+    static func link(_ volume: ManagedVolume, to path: String, _ paths: MeshPaths) throws {
+        guard volume.linkTarget != path else { return }
+        let parent: String = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(parent, in: paths)
+        let draft = "\(parent)/.link.\(getpid())"
+        unlink(draft)
+        guard symlink(path, draft) == 0, DurableFileOperations.rename(draft, to: volume.directory) else {
+            throw DiskSpace.writeError(volume.directory)
+        }
+    }
+
+    /// Creates the directory of a new bind mount, as Docker does.
+    package static func createDirectory(_ path: String, _ paths: MeshPaths) throws {
+        if path.isWithin(path: paths.volumesDirectory) {
+            try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
+        }
+        do { try Directory.createDurably(path, mode: 0o755) } catch {
+            throw WriteFailure.unwritable(error.path, code: error.code)
+        }
+    }
+
+    /// Moves the data of the group's bind mounts that originated on this host back to their original paths.
+    ///
+    /// - Returns: a message for each bind mount that was moved or failed to move.
+    package static func restoreOriginalPaths(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
+        let own: String? = ImageServerWorkload.localHostName(paths)
+        var origins: [String: String] = [:]
+        for mount in group.mounts
+        where mount.role == .data && (group.home.isEmpty || mount.origin?.host == own) {
+            origins["\(group.namespace)/\(mount.volume)"] = mount.origin?.path
+        }
+        return origins.sorted { $0.key < $1.key }.compactMap { title, path in
+            let volume = ManagedVolume(title, in: paths)
+            do { return try moveVolume(volume, to: path, paths) } catch {
+                return "the data of \(path) stays in \(volume.directory): \(CommandError(error).what)"
+            }
+        }
+    }
+
+    /// Moves an unused volume's data to `path`, and renames any directory that is already there.
+    ///
+    /// - Returns: a message for the user, or nil if the volume is missing or is already a link.
+    package static func moveVolume(_ volume: ManagedVolume, to path: String, _ paths: MeshPaths) throws
+        -> String?
+    {
+        guard FileStatus(volume.directory, followsLink: false)?.isLink == false else { return nil }
+        guard VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true).launches.isEmpty else {
+            throw CommandError("the volume is in use by a program", fix: "stop the program first")
+        }
+        // Resolve symbolic links, because the user may have linked the path to a larger disk.
+        let real: String = FilePath.resolvingSymlinks(path)
+        var stale = "\(real).mesh-\(ManagedVolume.timestamp)"
+        while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
+            stale += "+"
+        }
+        var undelivered: String = ""
+        if let own = ImageServerWorkload.localHostName(paths),
+            let user = try? WorkloadName(namespace: volume.namespace, name: "service"),
+            case let bind = RelocatedBindMount(
+                volume: volume.qualifiedName, directory: path, home: own, workload: user),
+            case let edits = BindEdits(bind, paths), case let found = edits.preview(), !found.isFirst,
+            (try? edits.deliver()) == nil
+        {
+            undelivered =
+                "; your edits of \(bind.abbreviatedPathList(of: found.files)) were not applied, and are only in that directory"
+        }
+        let records = LineageRecords(paths: paths)
+        try records.withLock(volume.qualifiedName) {
+            let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory, real, stale])
+            guard run.hasSucceeded else {
+                throw CommandError(ImageToolErrors.lastErrorMessage(run.errorOutput), fix: "")
+            }
+            try link(volume, to: path, paths)
+            FileListing.remove(for: volume.qualifiedName, paths)
+            var record: VolumeLineageRecord =
+                records.record(of: volume.qualifiedName) ?? VolumeLineageRecord()
+            record.location = path
+            // Rewrite the marker, because a move to another file system may have dropped it.
+            record.marked = nil
+            if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: path) {
+                record.marked = marker.point
+            }
+            try records.write(record, of: volume.qualifiedName)
+        }
+        guard FileStatus(stale, followsLink: false) != nil else { return "the data is at \(path) again" }
+        for aside in ManagedVolume.all(in: paths)
+        where aside.qualifiedName.hasPrefix(volume.qualifiedName + "@") && aside.linkTarget == path {
+            try? link(aside, to: stale, paths)
+        }
+        return "the data is at \(path) again; the previous directory was renamed to \(stale)" + undelivered
+    }
+
+    /// A script that renames `$2` to `$3`, and moves `$1` to `$2`. It tests the rename first, to detect a mount point before
+    /// anything is copied.
+    private static let script = """
+        set -e
+        if [ -e "$2" ]; then mv -T -- "$2" "$3"; mv -T -- "$3" "$2"; fi
+        if ! mv -T -- "$1" "$3.new"; then [ ! -e "$1" ] || rm -rf -- "$3.new"; exit 1; fi
+        sync -f "$3.new"
+        [ ! -e "$2" ] || mv -T -- "$2" "$3"
+        mv -T -- "$3.new" "$2"
+        sync -f "$2"
+        """
+}

@@ -1,0 +1,63 @@
+// Manages the volumes that an image declares. Such a volume is stored with the instance's writable layer, unless the deployment
+// order names it.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Orders
+import SystemIO
+import Workloads
+
+package enum ImageDeclaredVolumes {
+    /// Moves an instance's anonymous volume to the named `volume`. A running program continues to write to the moved directory. A
+    /// link at the old path supports a rollback to the previous version.
+    ///
+    /// - Parameter isInUse: if true, the data isn't moved to another disk, because the running program would lose its files.
+    package static func convertToNamedVolume(
+        _ volume: ManagedVolume, at target: String, of owner: WorkloadName, program: String = "",
+        isInUse: Bool, _ paths: MeshPaths
+    ) throws(CommandError) {
+        let changes = paths.managedImageChangesDirectory(owner)
+        let former = FileBytes.entryNames(inDirectory: changes).sorted().map {
+            MeshPaths.imageVolumeDirectory(
+                for: target,
+                inChangesDirectory: "\(changes)/\($0)" + (program.isEmpty ? "" : "/programs/\(program)"))
+        }
+        .first { FileStatus($0, followsLink: false)?.isDirectory == true }
+        guard let former, FileStatus(volume.directory) == nil else { return }
+        let parent: String = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(parent, in: paths)
+        guard !isInUse || deviceID(of: former) == deviceID(of: parent) else { return }
+        let moved = try UserNamespaceCommands.run(["mv", "-T", "--", former, volume.directory])
+        guard moved.hasSucceeded else {
+            throw CommandError(
+                "cannot convert \(target) of \(owner) to the volume \(volume.name): "
+                    + ImageToolErrors.lastErrorMessage(moved.errorOutput),
+                fix: "check free disk space")
+        }
+        symlink(volume.directory, former)
+        for changed in [volume.directory, former] { DurableFileOperations.syncDirectoryEntry(changed) }
+    }
+
+    /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new volumes, as in
+    /// Docker. Retains volumes that the config file protects or that another workload uses.
+    static func setAsideAfterRemoval(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
+        guard !request.isProtected else { return }
+        let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values
+            .flatMap(\.volumes)
+        for mount in request.mounts where mount.source == .image {
+            let volume = ManagedVolume("\(request.workload.namespace)/\(mount.volume)", in: paths)
+            guard !others.contains(volume.qualifiedName) else { continue }
+            // Delete the directory if it is empty, so that nothing is set aside.
+            rmdir(volume.directory)
+            try volume.setAside(paths)
+        }
+    }
+
+    private static func deviceID(of path: String) -> dev_t {
+        var status = stat()
+        return stat(path, &status) == 0 ? status.st_dev : 0
+    }
+}

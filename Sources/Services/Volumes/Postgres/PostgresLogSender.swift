@@ -1,0 +1,122 @@
+// A job on the home host that streams PostgreSQL's write-ahead log to one host with a copy, for as long as the server runs.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct PostgresLogSender {
+    private static let busySeconds: UInt32 = 1
+    private static let idleSeconds: UInt32 = 2
+    /// The minimum interval between snapshots taken to close a gap in the log. Each snapshot pauses the server.
+    private static let snapshotMilliseconds = 10_000
+    private static let checkMilliseconds = 15_000
+
+    private let group: VolumeGroup
+    private let host: String
+    private let server: pid_t
+    private let paths: MeshPaths
+
+    package init(_ group: VolumeGroup, to host: String, server: pid_t, _ paths: MeshPaths) {
+        self.group = group
+        self.host = host
+        self.server = server
+        self.paths = paths
+    }
+
+    /// Returns a PostgreSQL process that writes to the group's volumes. Returns nil if there is none, or if several parts of the
+    /// group run PostgreSQL.
+    package static func serverProcess(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
+        let first: pid_t? = VolumeWriters(of: group.volumes, in: paths).processes().first(
+            where: isPostgresProcess)
+        return first == nil || group.hasSeveralParts && postgresSubgroup(in: group, paths) == nil
+            ? nil : first
+    }
+
+    /// Returns the part of `group` that runs PostgreSQL. Returns nil unless exactly one part does, because a copy follows only one log.
+    private static func postgresSubgroup(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
+        let found: [VolumeGroup] = group.parts.filter {
+            VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isPostgresProcess)
+        }
+        return found.count == 1 ? found[0] : nil
+    }
+
+    private static func isPostgresProcess(_ process: pid_t) -> Bool {
+        let name = (try? FileContent.read("/proc/\(process)/comm", atMost: 32)) ?? []
+        return ["postgres\n", "postmaster\n"].contains { name.elementsEqual($0.utf8) }
+    }
+
+    /// Streams the log. A failure is stored in the volumes' records until the next snapshot is copied.
+    package func run() throws {
+        do { try CommandError.withHostPrefix(host, streamLog) } catch {
+            guard PostgresLogSender.isPostgresProcess(server) else { return }
+            CopySender.recordCopyProblem("cannot send PostgreSQL's log to \(error)", group, paths)
+            throw error
+        }
+    }
+
+    private func streamLog() throws {
+        guard let part = PostgresLogSender.postgresSubgroup(in: group, paths) else { return }
+        let worker = try SnapshotWorker(
+            ["log"] + part.volumes.map { ManagedVolume($0, in: paths).directory })
+        guard let (_, view) = try groupAndViewIfJobNeeded() else { return }
+        let hasLineages: Bool = view.status(of: host)?.details.lineages != nil
+        let link = try HostLink(to: host, paths)
+        try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
+        var points: OutgoingLineages?
+        var checksAt = MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.checkMilliseconds
+        var snapshotAt = 0
+        var rest = UInt32(0)
+        var former = [[UInt8]]()
+        while PostgresLogSender.isPostgresProcess(server) {
+            let position = try link.receiveBytesResponse(within: HostLink.silenceSeconds)
+            points?.recordReceipt(by: host)
+            points = nil
+            sleep(rest)
+            try worker.stream.send(position)
+            let bytes = try worker.stream.receive(atMost: PostgresLogBatch.bytesMaximum)
+            let batch = try PostgresLogBatch(canonical: bytes)
+            let needsSnapshot =
+                batch.outcome == .gap && MonotonicTime.millisecondsExcludingSuspend() >= snapshotAt
+            if needsSnapshot || MonotonicTime.millisecondsExcludingSuspend() >= checksAt {
+                guard let (group, view) = try groupAndViewIfJobNeeded() else { return }
+                checksAt = MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.checkMilliseconds
+                if needsSnapshot {
+                    // Ignore errors, because `CopySender` records its own failure in the volumes' records.
+                    _ = try? CopySender.updateCopies(group, in: view, tries: 1, paths)
+                    snapshotAt =
+                        MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.snapshotMilliseconds
+                }
+            }
+            let isIdle = batch.pages == former && batch.outcome != .gap
+            if hasLineages, !isIdle, !batch.pages.isEmpty {
+                points = OutgoingLineages(of: part.dataVolumes, paths)
+            }
+            let lineages: [String: VolumeLineage] =
+                try points?.recordOffer(to: host, updatesMarker: false) ?? [:]
+            try link.send(bytes)
+            if hasLineages { try link.send(CBOR.array([lineages.item]).encoded()) }
+            rest =
+                batch.outcome == .partial || needsSnapshot
+                ? 0 : isIdle ? PostgresLogSender.idleSeconds : PostgresLogSender.busySeconds
+            former = batch.pages.suffix(1)
+        }
+    }
+
+    /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
+    private func groupAndViewIfJobNeeded() throws -> (VolumeGroup, DomainVolumeView)? {
+        guard let domain = DomainHosts.connectIfSynced(paths),
+            let now = try domain.volumeGroups().first(where: {
+                $0.volumes == group.volumes && $0.home == group.home
+            }), now.epoch == group.epoch
+        else { return nil }
+        let view: DomainVolumeView = try domain.volumeView()
+        return now.logShippingTargets(in: view.hosts).contains(host)
+            && PostgresLogSender.serverProcess(of: now, paths) == server
+            ? (now, view) : nil
+    }
+}

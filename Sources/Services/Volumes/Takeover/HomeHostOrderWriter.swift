@@ -1,0 +1,72 @@
+// Writes the deployment orders that the `VolumeController` decides on: failover after a lease expires, returning to the newest
+// data after a stale order, the winner of `HomeConflictResolver`, and the group keys of `SnapshotGroupPlanner`.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Workloads
+
+package enum HomeHostOrderWriter {
+    /// Fails a service over to `host`. Returns a line for the log, or nil if the job no longer applies, as when another host
+    /// acted first.
+    package static func failOver(_ job: VolumeJob, to host: String, _ paths: MeshPaths) throws -> String? {
+        guard let hosts = DomainHosts.connectIfSynced(paths),
+            let group = try hosts.volumeGroups().first(where: job.matchesGroup),
+            let copy = try hosts.volumeView().failoverCopy(of: group), copy.host == host
+        else { return nil }
+        if let held = copy.held {
+            try LostHostFailover.requestCopyAdoption(held, of: group, on: host, paths, tries: 1)
+        }
+        guard let group = try hosts.volumeGroups().first(where: job.matchesGroup) else { return nil }
+        try group.setHomeHost(host, hosts)
+        return "\(host) takes \(group.title) over from \(group.home)"
+    }
+
+    /// Re-signs orders with new group keys. The orders keep their position in time order, so that a command or takeover that this
+    /// host hasn't seen yet still wins.
+    package static func updateGroupKeys(_ job: VolumeJob, to keys: [WorkloadName: String], _ paths: MeshPaths)
+        throws
+    {
+        guard let hosts = DomainHosts.connectIfSynced(paths), let signer = hosts.key,
+            try hosts.volumeGroups().contains(where: job.matchesGroup)
+        else { return }
+        for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
+            guard var order = try hosts.order(of: name), !order.isPause,
+                case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
+            else { continue }
+            let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
+            // Skip a version that is on trial. The order to which it would fall back has the very next timestamp.
+            guard former.issuedAt <= order.issuedAt else { continue }
+            spec.placement.data.group = key
+            order.subject = .run(spec, isStopped: isStopped, turn: turn)
+            _ = try hosts.sendToRunner(.place(signer.orderSignedAgain(order)))
+            // Resubmit the real previous order, because a rollback needs it. The runner would otherwise treat the order that was
+            // just replaced as the previous one.
+            _ = try hosts.sendToRunner(.placeFormer(signer.orderSignedAgain(former)))
+        }
+    }
+
+    package static func reassignHomeHost(_ job: VolumeJob, to home: String, _ paths: MeshPaths) throws
+        -> String?
+    {
+        guard let hosts = DomainHosts.connectIfSynced(paths),
+            let first = try hosts.volumeGroups().first(where: job.matchesGroup)
+        else { return nil }
+        // Without a failover lease, verify that the new home host may run the service. This job rests on a single host status,
+        // and any host can write a status.
+        guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
+            throw CommandError(
+                "\(home) claims newer data, but wasn't invited to run the service, "
+                    + "so the service was not moved",
+                fix: "inspect that host")
+        }
+        guard let group = try hosts.volumeGroups().first(where: job.matchesGroup) else { return nil }
+        try group.setHomeHost(home, hosts)
+        return home == group.home
+            ? "\(group.title) stays on \(home), and any other home host sets its data aside"
+            : "\(group.title) continues with its newest data, on \(home)"
+    }
+}
