@@ -16,11 +16,11 @@ import Workloads
 package enum MeshProcess {
     /// Runs the command that the arguments name, and exits the process.
     package static func run() -> Never {
-        UserNotices.withReceiver(StandardError.write, during: dispatch)
+        UserNotices.withReceiver(StandardError.write, during: dispatchCommandLine)
     }
 
-    private static func dispatch() -> Never {
-        if let link = MeshLink(calledAs: CommandLine.arguments.first) {
+    private static func dispatchCommandLine() -> Never {
+        if let link = DockerLinkName(calledAs: CommandLine.arguments.first) {
             exit(ExitCodes.exitCode { try link.run(Array(CommandLine.arguments.dropFirst())) })
         }
         if CommandLine.arguments.dropFirst().first == "compose" {
@@ -47,27 +47,27 @@ package enum MeshProcess {
     }
 
     private static func runCommand(_ words: [String]) throws {
-        if let list = CommandList.text(for: words) { return try StandardOutput.write(Array(list.utf8)) }
-        if try ReceivedCommand.runIfNamed(words) { return }
+        if let list = CommandList.helpText(for: words) { return try StandardOutput.write(Array(list.utf8)) }
+        if try ReceivedCommand.runIfHiddenSubcommand(words) { return }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.reportMembership(of: words[1])
         }
-        try HostInquiry.useRemoteProjects()
-        try runSubcommand(try LeadingOptions.normalized(in: words))
+        try RemoteHostQueries.useRemoteProjects()
+        try runSubcommand(try LeadingComposeOptions.normalizedArguments(words))
     }
 
     /// Runs one of mesh's own subcommands, on this host or on the one that `MESH_HOST` names.
     static func runSubcommand(_ given: [String]) throws {
-        if let failure = UnknownCommand.failure(given) { throw failure }
+        if let failure = UnknownCommand.errorWithSuggestion(for: given) { throw failure }
         var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
         // Skip name resolution for a command received over ssh, because the sending machine has already resolved the names.
-        if !RemoteCommand.isReceived { (words, command) = try NameQualifier.qualify(words, of: command) }
+        if !RemoteCommand.isReceived { (words, command) = try NameQualifier.qualifyNames(words, of: command) }
         if let project = command as? any ProjectCommand {
-            try HostInquiry.useRemoteProjects(in: project.request.directories)
+            try RemoteHostQueries.useRemoteProjects(in: project.request.directories)
             return try project.request.perform(words: words)
         }
         if let request = (command as? any ServiceCommand)?.serviceRequest {
-            return try ServiceRequest(request).answer().emit()
+            return try ServiceRequest(request).runOnTargetHost().emit()
         }
         if let host = try SSHHost.fromEnvironment() {
             try RemoteCommand(host: host, words: words).run(command)

@@ -40,17 +40,17 @@ struct Reload: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let instances = try instances()
+        let instances = try instancesToReload()
         // Compile all configurations before sending any, so that an invalid file can't leave only some instances reloaded.
         let configurations: [WorkloadConfiguration] = try instances.map { try configuration(for: $0) }
         let bodies: [[UInt8]] = configurations.map { $0.encoded() }
         let results = AdminClient.send(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
-        var outcomes = InstanceOutcomes(json: options.json)
+        var outcomes = InstanceCommandResults(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK:
                 let changed = answer.json?["changed"].list.compactMap(\.text) ?? []
-                outcomes.add(
+                outcomes.addSuccess(
                     instance,
                     changed.isEmpty ? "nothing changed" : .updatedInPlace(changed),
                     ["changed": .list(changed.map(JSON.text))])
@@ -74,13 +74,13 @@ struct Reload: Command {
 
     /// Returns the instances to reload. They may be selected by the config file's path, because a service manager knows the file
     /// but not the workload's name.
-    private func instances() throws -> [Instance] {
+    private func instancesToReload() throws -> [Instance] {
         let paths = options.directories.paths
         guard workload.hasPrefix("/") else { return try Instance.instances(matching: workload, in: paths) }
         let real = realpath(workload, nil)
         defer { free(real) }
         let path = real.map { String(cString: $0) } ?? workload
-        let found = try Instance.all(in: paths).filter { (try? Reload.path(of: $0)) == path }
+        let found = try Instance.all(in: paths).filter { (try? Reload.configFilePath(of: $0)) == path }
         guard !found.isEmpty else {
             throw CommandError("no running workload was started with \(workload)", fix: "see mesh status")
         }
@@ -88,7 +88,7 @@ struct Reload: Command {
     }
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
-        let path = try file ?? Reload.path(of: instance)
+        let path = try file ?? Reload.configFilePath(of: instance)
         // Reject a managed workload unless it is selected by its config file's path. `mesh apply` selects it that way, after
         // updating the runner's copy of the file.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
@@ -108,7 +108,7 @@ struct Reload: Command {
                 fix: "specify the workload's own file with --config", exitCode: 2)
         }
         let flags = instance.flags
-        var merged = compiled.merged(instance.configuration)
+        var merged = compiled.merged(withRunning: instance.configuration)
         flags.apply(to: &merged)
         if flags.givesCommand, let running = instance.configuration { merged.command = running.command }
         if let contradiction = merged.contradictions().first {
@@ -119,7 +119,7 @@ struct Reload: Command {
         return merged
     }
 
-    private static func path(of instance: Instance) throws(CommandError) -> String {
+    private static func configFilePath(of instance: Instance) throws(CommandError) -> String {
         let answer: AdminAnswer
         switch AdminClient.send(instance.socket, .get("/config")) {
         case .success(let success): answer = success
@@ -145,7 +145,7 @@ extension CompiledConfiguration {
     /// Returns this configuration merged with the running one. A key keeps its running value if the file omits it and changing it
     /// needs a restart. Keys that grant permissions are never carried over, so removing a line from the file revokes the
     /// permission. Permissions granted by flags are added again afterwards (see `LaunchFlags`).
-    func merged(_ running: WorkloadConfiguration?) -> WorkloadConfiguration {
+    func merged(withRunning running: WorkloadConfiguration?) -> WorkloadConfiguration {
         guard let running else { return configuration }
         var merged = configuration
         merged.workload = running.workload

@@ -19,13 +19,14 @@ struct Shutdown: Command {
     func makeOutput() throws -> CommandOutput {
         let instances = try Instance.instances(matching: workload, in: options.directories.paths)
         let results = AdminClient.send(instances.map { ($0.socket, .post("/shutdown")) })
-        var outcomes = InstanceOutcomes(json: options.json)
+        var outcomes = InstanceCommandResults(json: options.json)
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK:
-                outcomes.add(instance, OutcomeText("stopping", json: "is ending"))
+                outcomes.addSuccess(instance, OutcomeText("stopping", json: "is ending"))
             // Treat an instance that exited before it could answer as a success.
-            case .failure(.gone): outcomes.add(instance, OutcomeText("already stopped", json: "has ended"))
+            case .failure(.gone):
+                outcomes.addSuccess(instance, OutcomeText("already stopped", json: "has ended"))
             case .success(let answer):
                 outcomes.addFailure(
                     instance,

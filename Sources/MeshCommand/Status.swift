@@ -40,7 +40,7 @@ struct Status: Command {
         } else if !guests.isEmpty,
             try !Instance.all(in: paths).contains(where: { $0.matchesName(workload ?? "") })
         {
-            return CommandOutput(text: options.json ? Self.json(.list([]), guests) : guestText)
+            return CommandOutput(text: options.json ? Self.statusJSON(.list([]), guests) : guestText)
         } else {
             answer = try localStatus(paths, guests)
         }
@@ -48,7 +48,7 @@ struct Status: Command {
         return answer
     }
 
-    private static func json(_ instances: JSON, _ guests: [GuestInstance]) -> String {
+    private static func statusJSON(_ instances: JSON, _ guests: [GuestInstance]) -> String {
         "\(JSON.object([.init(key: "instances", value: instances)] + guests.jsonMembers))\n"
     }
 
@@ -62,7 +62,7 @@ struct Status: Command {
         let host = HostMetrics(paths)
         if options.json {
             let list = StatusReport.json(instances, host)
-            return CommandOutput(text: Self.json(list, guests), exitCode: exitCode)
+            return CommandOutput(text: Self.statusJSON(list, guests), exitCode: exitCode)
         }
         guard !instances.isEmpty else {
             return CommandOutput(
@@ -74,7 +74,7 @@ struct Status: Command {
         }
         return CommandOutput(
             text: StatusReport.text(shown, host, isDetailed: workload != nil)
-                + fold.note(on: instances.count - shown.count), exitCode: exitCode)
+                + fold.hiddenWorkloadsNote(count: instances.count - shown.count), exitCode: exitCode)
     }
 
     /// Returns the status from other hosts, or nil if this host should answer instead.
@@ -97,7 +97,7 @@ struct Status: Command {
         let texts = reports.map { Table.sanitizedLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
         return view.addingHostWarnings(
             CommandOutput(
-                text: options.json ? Self.json(list, guests) : texts.joined(separator: "\n"),
+                text: options.json ? Self.statusJSON(list, guests) : texts.joined(separator: "\n"),
                 exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))
     }
 }

@@ -25,7 +25,9 @@ struct Whois: Command {
     @OptionGroup var options: ReportOptions
 
     /// The argument without a port, because programs usually log addresses with their ports.
-    private var subject: String { NetworkAddressSyntax.isAddress(given) ? given : Whois.host(given) ?? given }
+    private var subject: String {
+        NetworkAddressSyntax.isAddress(given) ? given : Whois.addressWithoutPort(given) ?? given
+    }
 
     func makeOutput() throws -> CommandOutput {
         let instances = try Instance.all(in: options.directories.paths)
@@ -57,7 +59,7 @@ struct Whois: Command {
 
     private func findByAddress(_ instances: [Instance]) -> [Finding] {
         var found: [Finding] = []
-        func add(_ instance: Instance, _ identity: String, _ how: String) {
+        func addFinding(_ instance: Instance, _ identity: String, _ how: String) {
             found.append(
                 (
                     Table.sanitized(
@@ -72,20 +74,20 @@ struct Whois: Command {
         for instance in instances {
             let report = instance.report
             if report["address"].text == subject {
-                add(instance, report["identity"].text ?? instance.workload, "itself, in")
+                addFinding(instance, report["identity"].text ?? instance.workload, "itself, in")
             }
             for one in report["stand_ins"].list
             where [one["address"].text, one["address_v6"].text].contains(subject) {
-                add(instance, one["client"].text ?? "?", "outside the mesh, as seen by")
+                addFinding(instance, one["client"].text ?? "?", "outside the mesh, as seen by")
             }
             for call in report["calls"].list where call["address"].text == subject {
-                add(instance, call["target"].text ?? "?", "as called by")
+                addFinding(instance, call["target"].text ?? "?", "as called by")
             }
         }
         guard found.isEmpty else { return found }
         for instance in instances {
             if let name = instance.workload(at: subject) {
-                add(instance, name.description, "as seen by")
+                addFinding(instance, name.description, "as seen by")
             }
         }
         if found.isEmpty, let address = IPAddress(literal: subject) {
@@ -93,8 +95,9 @@ struct Whois: Command {
         }
         guard found.isEmpty else { return found }
         for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
-            for end in [flow.json["src"], flow.json["dst"]] where Whois.host(end["addr"].text) == subject {
-                add(instance, end["identity"].text ?? "not of the mesh", "in a flow of")
+            for end in [flow.json["src"], flow.json["dst"]]
+            where Whois.addressWithoutPort(end["addr"].text) == subject {
+                addFinding(instance, end["identity"].text ?? "not of the mesh", "in a flow of")
                 return found
             }
         }
@@ -157,7 +160,7 @@ struct Whois: Command {
     private static let flowsMaximum = 32
 
     /// Returns the address part of `address:port` or `[address]:port`.
-    private static func host(_ text: String?) -> String? {
+    private static func addressWithoutPort(_ text: String?) -> String? {
         guard let text, let colon = text.lastIndex(of: ":") else { return text }
         return text[..<colon].filter { $0 != "[" && $0 != "]" }
     }

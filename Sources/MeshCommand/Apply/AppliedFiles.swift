@@ -19,16 +19,16 @@ struct AppliedFiles {
     /// The files found in a directory that have a supported name but define no workload.
     private(set) var skipped: [String] = []
     /// The compose project among the files, if any.
-    @Boxed private(set) var compose: AppliedCompose?
+    @Boxed private(set) var compose: LoadedComposeProject?
     /// The Kubernetes manifests among the files, if any.
-    private(set) var manifests: AppliedManifests?
+    private(set) var manifests: LoadedManifests?
 
     private(set) var alerts: AppliedAlerts?
     /// Warnings about copies, backups and takeovers that don't cover all data, and about `egress` entries that have no effect.
     /// See `noteIgnoredSettings`.
     private(set) var gaps: [FileNote] = []
 
-    private(set) var mounts = AppliedMounts()
+    private(set) var mounts = MountClassification()
     /// The line numbers of the `egress` entries in each mesh config file, by path.
     private var egressLines: [String: [Int]] = [:]
     private var dataWarnings: [String] = []
@@ -43,16 +43,17 @@ struct AppliedFiles {
     ///   - directories: where the specs of managed workloads are stored.
     ///   - runsCommands: whether to run the commands that produce secrets.
     init(
-        _ paths: [String], trustDomain: String?, selection: ComposeSelection = ComposeSelection(),
+        _ paths: [String], trustDomain: String?,
+        selection: ComposeCommandLineOptions = ComposeCommandLineOptions(),
         directories: MeshPaths = .current(), runsCommands: Bool = false, isForOtherHost: Bool = false
     ) throws {
         self.trustDomain = trustDomain
         searchPath = isForOtherHost ? nil : getenv("PATH").map { String(cString: $0) } ?? ""
         var composed = [String]()
         var grouped = [String]()
-        for path in try ComposeDirectory.filesToApply(paths, selection).map(UnitSearch.path) {
-            if let (template, unit) = AppliedFiles.template(of: path) {
-                try add(template, as: unit)
+        for path in try ComposeProjectFiles.filesToApply(paths, selection).map(SystemdUnitSearch.path) {
+            if let (template, unit) = AppliedFiles.systemdTemplate(forUnit: path) {
+                try addFile(template, sourcePath: unit)
                 continue
             }
             // Keep the path with its symbolic links unresolved, because a compose project is named after the path as typed.
@@ -60,31 +61,31 @@ struct AppliedFiles {
             let real = try AppliedFiles.realPath(FileStatus(typed) == nil ? path : typed)
             guard FileStatus(real)?.isDirectory == true else {
                 let bytes = try ConfigurationCompiler.readFile(real, atMost: Limits.composeFileBytesMaximum)
-                if !composed.isEmpty, ComposeDirectory.isEmpty(bytes) { continue }
-                if ComposeDirectory.isComposeFile(bytes, path: real)
-                    || !composed.isEmpty && ComposeDirectory.isOverride(bytes)
+                if !composed.isEmpty, ComposeProjectFiles.containsOnlyComments(bytes) { continue }
+                if ComposeProjectFiles.isComposeFile(bytes, path: real)
+                    || !composed.isEmpty && ComposeProjectFiles.looksLikeOverrideFile(bytes)
                 {
                     composed.append(typed)
-                } else if AppliedManifests.isManifest(bytes) {
+                } else if LoadedManifests.isManifest(bytes) {
                     grouped.append(real)
                 } else {
-                    try add(real, as: real, called: path)
+                    try addFile(real, sourcePath: real, displayName: path)
                 }
                 continue
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
             // Ignore the compose file if there is a Procfile. Both describe the same application, and the Procfile needs no containers.
             let project =
-                FileStatus(real + "/Procfile") == nil ? ComposeDirectory.composeFile(in: typed) : nil
+                FileStatus(real + "/Procfile") == nil ? ComposeProjectFiles.composeFile(in: typed) : nil
             if let project { composed.append(project) }
             for name in FileBytes.entryNames(inDirectory: real) where AppliedFiles.hasSupportedName(name) {
-                if project != nil, ComposeDirectory.isDefaultFileName(name) { continue }
+                if project != nil, ComposeProjectFiles.isDefaultFileName(name) { continue }
                 let file = "\(real)/\(name)"
                 guard FileStatus(file)?.isDirectory == false else { continue }
-                if AppliedManifests.isManifest(path: file) {
+                if LoadedManifests.isManifest(path: file) {
                     grouped.append(file)
                 } else {
-                    try add(file, as: file, isFound: true)
+                    try addFile(file, sourcePath: file, isDiscovered: true)
                 }
             }
             guard workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1) > before else {
@@ -95,7 +96,7 @@ struct AppliedFiles {
         }
         for file in composed { try AlertsFile.rejectAlerts(inCompose: file) }
         if !composed.isEmpty {
-            let project = try AppliedCompose(
+            let project = try LoadedComposeProject(
                 composed, selection, isSearched: paths.isEmpty && selection.file.isEmpty,
                 trustDomain: trustDomain,
                 directories: directories,
@@ -104,7 +105,7 @@ struct AppliedFiles {
             compose = project
         }
         if !grouped.isEmpty {
-            let found = try AppliedManifests(
+            let found = try LoadedManifests(
                 grouped, namespace: selection.projectName ?? "default", trustDomain: trustDomain,
                 directories: directories)
             addWorkloads(found.workloads)
@@ -160,7 +161,7 @@ struct AppliedFiles {
 
     /// If `path` names an instance of a systemd template and has no file of its own, returns the resolved paths of the template
     /// and the unit. For example, `postgresql@15-main.service` is read from `postgresql@.service`.
-    private static func template(of path: String) -> (template: String, unit: String)? {
+    private static func systemdTemplate(forUnit path: String) -> (template: String, unit: String)? {
         guard path.hasSuffix(".service"), FileStatus(path) == nil, let at = path.lastIndex(of: "@") else {
             return nil
         }
@@ -179,8 +180,9 @@ struct AppliedFiles {
     ///   - source: the path to record as the source, which differs from `path` for an instance of a systemd template.
     ///   - name: the path as the user typed it.
     ///   - isFound: whether the file was found by scanning a directory, and so may be unrelated to mesh.
-    private mutating func add(
-        _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
+    private mutating func addFile(
+        _ path: String, sourcePath source: String, displayName name: String? = nil,
+        isDiscovered isFound: Bool = false
     ) throws {
         var bytes = try ConfigurationCompiler.readFile(path)
         // Decrypt only files that contain the key `mesh`, which SOPS leaves readable. Other encrypted files in a directory aren't
@@ -190,19 +192,19 @@ struct AppliedFiles {
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
             !isFound || bytes.contains("mesh:".utf8)
         {
-            return try add(alerts: bytes, of: source)
+            return try addAlerts(bytes, from: source)
         }
         let isOurs = AppliedFiles.isWorkloadConfig(bytes)
         let found: [AppliedWorkload]
         if !isOurs,
-            let others = try AppliedPrograms(
+            let others = try ProgramFileConverter(
                 path: source, name: name, directory: directory.isEmpty ? "/" : directory
             )
-            .read(bytes)
+            .parseWorkloads(bytes)
         {
             found = others
         } else if isOurs || !isFound {
-            found = [try workload(bytes, source, directory.isEmpty ? "/" : directory)]
+            found = [try compileWorkload(bytes, path: source, directory: directory.isEmpty ? "/" : directory)]
         } else {
             skipped.append(path)
             return
@@ -214,7 +216,7 @@ struct AppliedFiles {
         }
     }
 
-    private mutating func add(alerts bytes: [UInt8], of source: String) throws {
+    private mutating func addAlerts(_ bytes: [UInt8], from source: String) throws {
         if let other = alerts?.source, other != source {
             throw CommandError(
                 "\(other) and \(source) both define alerts", fix: "put all receivers into one file",
@@ -234,7 +236,7 @@ struct AppliedFiles {
         return first?.hasPrefix("mesh:") == true && ConfigurationKind(bytes) == .workload
     }
 
-    private mutating func workload(_ bytes: [UInt8], _ path: String, _ directory: String) throws
+    private mutating func compileWorkload(_ bytes: [UInt8], path: String, directory: String) throws
         -> AppliedWorkload
     {
         guard ConfigurationKind(bytes) != .policy else {
@@ -318,20 +320,20 @@ struct AppliedFiles {
                 pulled.contains(workloads[$0].spec.workload) == pulls
             }
             var chosen: [AppliedWorkload] = indices.map { workloads[$0] }
-            try AppliedImages.resolveImages(&chosen, in: paths, pulls: pulls, isFresh: isFresh)
+            try WorkloadImageResolution.resolveImages(&chosen, in: paths, pulls: pulls, isFresh: isFresh)
             for (index, workload) in zip(indices, chosen) { workloads[index] = workload }
         }
-        SharedVolumes.addSharedVolumes(&workloads, in: paths)
+        InheritedImageVolumes.addSharedVolumes(&workloads, in: paths)
     }
 
     /// Throws if a symbolic link points out of a writable bind mount. Call this before building or running anything from the files.
     func rejectSymlinkEscapes(_ paths: MeshPaths) throws(CommandError) {
-        try AppliedMounts.rejectSymlinkEscapes(of: workloads, compose, paths)
+        try MountClassification.rejectSymlinkEscapes(of: workloads, compose, paths)
     }
 
     /// Assigns each mount its role. Volumes declared by an image are included only once the image is stored on this host.
-    mutating func assignRoles(_ paths: MeshPaths) throws(CommandError) {
-        mounts = try AppliedMounts(&workloads, paths)
+    mutating func assignMountRoles(_ paths: MeshPaths) throws(CommandError) {
+        mounts = try MountClassification(&workloads, paths)
     }
 
     var dataSettings: [WorkloadName: VolumeDataSettings] {
@@ -341,8 +343,8 @@ struct AppliedFiles {
     /// Records in each spec the settings that have no effect. An ignored top-level setting of a compose file is recorded in all
     /// of that file's services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
-        let found = IgnoredSettings.coverageGaps(in: workloads, isInDomain: isInDomain, paths)
-        let data = DataWarnings(workloads, paths)
+        let found = IneffectiveProtectionSettings.coverageGaps(in: workloads, isInDomain: isInDomain, paths)
+        let data = VolumeDataWarnings(workloads, paths)
         dataWarnings = data.lines
         let misplaced = compose?.ignoredSettings.map(\.error) ?? []
         for (index, workload) in workloads.enumerated() {
@@ -360,7 +362,7 @@ struct AppliedFiles {
                 gaps.append(FileNote(line ?? 1, error, file: workload.compose?.file ?? workload.spec.source))
             }
             let all = own + (workload.spec.source == compose?.source ? misplaced : [])
-            workloads[index].spec.ignoredSettings = Array(all.prefix(IgnoredSettings.maximum))
+            workloads[index].spec.ignoredSettings = Array(all.prefix(IneffectiveProtectionSettings.maximum))
         }
     }
 

@@ -47,7 +47,7 @@ struct Apply: ProjectCommand {
         var request = ProjectRequest(.apply, files: files, compose, options)
         request.set([.detach: true, .diff: diff, .pull: pull, .build: build])
         (request.host, request.invitations, request.givenTrustDomain) = (host, guests, domain.given)
-        docker.fill(&request)
+        docker.applyOptions(to: &request)
         return request
     }
 

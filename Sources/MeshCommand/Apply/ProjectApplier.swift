@@ -21,7 +21,7 @@ final class ProjectApplier: ProjectSource {
     private var applied: AppliedFiles
     /// The selected workloads of the last plan.
     private var workloads: [AppliedWorkload] = []
-    private var archives: [AppliedSources.Archive] = []
+    private var archives: [ProjectSourceArchiver.PendingArchive] = []
     /// Messages for standard error: `readingNotes` from reading the project, and `operationNotes` from running the operations.
     private var readingNotes: [String] = []
     private var operationNotes: [String] = []
@@ -30,7 +30,7 @@ final class ProjectApplier: ProjectSource {
     private var move: DockerImport?
     private var invitation: CommandOutput?
 
-    /// The dependencies to start for a one-off `run`, or nil for `up`.
+    /// The dependencies to start for a one-off `planAndExecute`, or nil for `up`.
     private let needs: [StartDependency]?
 
     private var request: ProjectRequest { project.request }
@@ -49,7 +49,7 @@ final class ProjectApplier: ProjectSource {
         return try files.workloads(of: request.services, withNeeds: !request.has(.noDeps))
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         try validateFiles()
         let started: [AppliedWorkload] = try selectedWorkloads(in: project.files)
         if let compose = project.files.compose {
@@ -73,7 +73,7 @@ final class ProjectApplier: ProjectSource {
             throw ConfigurationFailure(file: file, problems: problems)
         }
         try files.compose?.checkProjectNameCollision(in: paths)
-        _ = try AppliedPlacement.completePlacement(files.workloads, on: request.host)
+        _ = try PlacementCompletion.completePlacement(files.workloads, on: request.host)
         try files.manifests?.validate()
     }
 
@@ -99,7 +99,7 @@ final class ProjectApplier: ProjectSource {
             return answer
         }
         try move?.markComplete()
-        let lines: String = ProjectApplier.text(move?.lines ?? [])
+        let lines: String = ProjectApplier.sanitizedText(move?.lines ?? [])
         if request.isJSON { answer.warning += lines } else { answer.text = lines + answer.text }
         return answer
     }
@@ -107,23 +107,27 @@ final class ProjectApplier: ProjectSource {
     private func applyProject() throws -> CommandOutput {
         if !isPreview {
             try DockerImageSync(request, project.files).prepareImages(
-                for: try selectedWorkloads(in: project.files), among: project.files.workloads,
+                for: try selectedWorkloads(in: project.files), allWorkloads: project.files.workloads,
                 received: project.received)
         }
         try resolveImages()
         var executor: PlanExecutor = request.executor(source: self)
         guard !isPreview else {
-            let plan: ChangePlan = try executor.preview(try intent())
+            let plan: ChangePlan = try executor.makePlan(for: try intent())
             var outcomes: WorkloadOutcomes = plan.preview
-            if let alerts = applied.alerts { outcomes.add(alerts: OutcomeText(try alerts.preview(paths))) }
-            return try answer(outcomes, of: plan)
+            if let alerts = applied.alerts {
+                outcomes.add(alerts: OutcomeText(try alerts.changeSummary(paths)))
+            }
+            return try makeOutput(for: outcomes, plan: plan)
         }
-        if request.has(.renewAnonVolumes) { try removeReplaced(by: try executor.preview(try intent())) }
-        try executor.run(try intent())
+        if request.has(.renewAnonVolumes) {
+            try removeServicesReplaced(by: try executor.makePlan(for: try intent()))
+        }
+        try executor.planAndExecute(try intent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
         // Delete images older than the previous version, which are no longer needed.
         if request.shouldPull || request.shouldBuild { try? ImageStore(paths: paths).removeUnusedImageData() }
-        return try answer(executor.outcomes, of: executor.plan)
+        return try makeOutput(for: executor.outcomes, plan: executor.plan)
     }
 
     private func resolveImages() throws {
@@ -133,16 +137,16 @@ final class ProjectApplier: ProjectSource {
     }
 
     /// Removes the services that a plan would replace, so that they start with empty anonymous volumes.
-    private func removeReplaced(by plan: ChangePlan) throws {
+    private func removeServicesReplaced(by plan: ChangePlan) throws {
         for case .awaitState(let state) in plan.flattened {
             if case .applied(.restart, _) = state.reason { renewed.insert(state.name) }
         }
         guard let compose = applied.compose, !renewed.isEmpty else { return }
-        var data = ServiceData()
+        var data = ServiceDataToDiscard()
         data.anonymousVolumes = ProjectOutline(compose).services.filter { renewed.contains($0.workload) }
             .flatMap(\.anonymousVolumes)
         var executor: PlanExecutor = request.executor()
-        try executor.run(.discard(renewed.sorted(), data, request.lifecycle))
+        try executor.planAndExecute(.discard(renewed.sorted(), data, request.lifecycle))
         UserNotices.send(executor.output(json: false).warning)
     }
 
@@ -175,26 +179,28 @@ final class ProjectApplier: ProjectSource {
 
     func intent() throws -> Intent {
         applied = project.files
-        try applied.assignRoles(paths)
+        try applied.assignMountRoles(paths)
         applied.noteIgnoredSettings(
             isInDomain: request.invitations != 0 || DomainHosts.canJoinDeployments(paths), paths)
         readingNotes = try DependencyValidation(applied.workloads, in: paths).notes
         let departed: [WorkloadName] =
             applied.compose?.removedServices(
                 in: paths, ofAllFiles: request.has(.compose) && request.has(.removeOrphans)) ?? []
-        var all: [AppliedWorkload] = try AppliedSites.resolveSites(
-            AppliedPlacement.completePlacement(applied.workloads, on: request.host),
+        var all: [AppliedWorkload] = try SiteDeployment.resolveSites(
+            PlacementCompletion.completePlacement(applied.workloads, on: request.host),
             removing: request.has(.removeOrphans) ? departed : [], request.directories)
-        let sources: [AppliedSources] = AppliedSources.all(
-            of: all, compose: applied.compose, manifests: applied.manifests,
+        let sources: [ProjectSourceArchiver] = ProjectSourceArchiver.archivers(
+            for: all, compose: applied.compose, manifests: applied.manifests,
             projectName: request.selection.projectName,
             options: request.host.map { ["--on", $0] } ?? [])
-        archives = sources.compactMap { $0.pack(for: &all, paths, warnings: &readingNotes) }
+        archives = sources.compactMap {
+            $0.makeArchiveAndRecordDigest(for: &all, paths, warnings: &readingNotes)
+        }
         let chosen = Set(try selectedWorkloads(in: applied).map(\.spec.workload))
         workloads = all.filter { chosen.contains($0.spec.workload) }
-        readingNotes += CoveredVolumes.warnings(for: workloads, paths)
+        readingNotes += HiddenImageVolumeWarnings.warnings(for: workloads, paths)
 
-        var planned: Project = project.project(of: all)
+        var planned: Project = project.plannerInput(for: all)
         planned.absorbed = applied.mounts.absorbed
         planned.departed = departed
         if !departed.isEmpty { planned.ofOtherFiles = applied.compose?.servicesOfOtherFiles(in: paths) ?? [] }
@@ -206,22 +212,22 @@ final class ProjectApplier: ProjectSource {
     func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
         switch operation {
         case .installFiles:
-            try project.install()
+            try project.installReceivedFiles()
             try validateFiles()
             try resolveImages()
         case .invite(let hosts):
             invitation = try Invitation(hosts: hosts, managers: true, directories: request.directories)
-                .issue()
+                .issueToken()
         case .stopDocker(let plan):
-            try project.files.compose?.record(in: paths)
+            try project.files.compose?.recordProjectIdentity(in: paths)
             try move?.stopDocker(for: plan)
-        case .copyFromDocker(let plan): try move?.copy(plan)
+        case .copyFromDocker(let plan): try move?.copyVolumesAndRecord(plan)
         case .writeFiles(let names): try project.writeFiles(of: names)
         case .keepSources:
             operationNotes =
                 archives.compactMap { $0.store(in: paths) }
-                + AppliedImages.prepareUpdates(of: workloads, in: paths)
-        case .awaitSites: try AppliedSites.waitAndReport(workloads, paths, &outcomes)
+                + WorkloadImageResolution.prepareImageUpdateChecks(of: workloads, in: paths)
+        case .awaitSites: try SiteDeployment.waitUntilSitesServed(workloads, paths, &outcomes)
         case .setAlerts: operationNotes += try applied.alerts?.apply(request.directories, &outcomes) ?? []
         case .removeData, .runOnce: preconditionFailure("unexpected operation in an apply")
         }
@@ -229,22 +235,24 @@ final class ProjectApplier: ProjectSource {
 
     func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
 
-    func location(of path: String) -> String { project.location(of: path) }
+    func readablePath(for path: String) -> String { project.readablePath(of: path) }
 
     // MARK: Command output
 
-    private static func text(_ lines: [String]) -> String {
+    private static func sanitizedText(_ lines: [String]) -> String {
         lines.map { Table.sanitized($0) + "\n" }.joined()
     }
 
-    private func answer(_ outcomes: WorkloadOutcomes, of plan: ChangePlan?) throws -> CommandOutput {
+    private func makeOutput(for outcomes: WorkloadOutcomes, plan: ChangePlan?) throws -> CommandOutput {
         let names: [WorkloadName] = workloads.map(\.spec.workload)
         var lines: [String] = applied.workloads.flatMap { workload in
             workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
         }
         lines += (applied.compose?.notes ?? []) + (applied.manifests?.notes ?? [])
         lines += applied.skipped.map { "\($0): note: skipped, because it defines no workload" }
-        lines += (plan?.notes ?? []) + [try OrderEncryptionChecks.note(of: names, paths)].compactMap { $0 }
+        lines +=
+            (plan?.notes ?? [])
+            + [try OrderEncryptionChecks.unencryptedOrdersNote(for: names, paths)].compactMap { $0 }
         lines += (plan?.linked ?? []).map {
             "note: \($0) \(isPreview ? "would share" : "now shares") a network with this project"
         }
@@ -253,21 +261,22 @@ final class ProjectApplier: ProjectSource {
             + (applied.compose?.orphanedServiceNotes(in: paths, includesProfiles: !request.has(.compose))
                 ?? [])
         lines +=
-            HostLimits.notes(on: workloads.map(\.configuration)) + (isPreview ? [] : closedPortWarnings())
+            HostResourceLimitSupport.unenforcedLimitNotes(for: workloads.map(\.configuration))
+            + (isPreview ? [] : closedPortWarnings())
         lines += TakeoverReport.planNotes(for: workloads.map(\.spec), paths)
         lines +=
             MovedBindMountReport.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" }
             + applied.warnings
 
         var answer: CommandOutput = outcomes.output(json: request.isJSON)
-        answer.warning = (invitation?.warning ?? "") + ProjectApplier.text(lines) + answer.warning
+        answer.warning = (invitation?.warning ?? "") + ProjectApplier.sanitizedText(lines) + answer.warning
         guard !isPreview else { return answer }
         if invitation == nil, applied.alerts != nil || plan?.needsStartAtBoot == true,
             let advice = RunnerBootUnit().advice
         {
             answer.warning += "note: \(advice)\n"
         }
-        if !request.isJSON { addForecast(to: &answer) }
+        if !request.isJSON { addHostLossSummary(to: &answer) }
         if let invitation { answer.text += "\n" + invitation.text }
         return answer
     }
@@ -285,7 +294,7 @@ final class ProjectApplier: ProjectSource {
 
     /// Adds a summary of what losing a host would mean. If standard output isn't a terminal, only data at risk is reported, on
     /// standard error, because scripts parse the output.
-    private func addForecast(to answer: inout CommandOutput) {
+    private func addHostLossSummary(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
         guard !names.isEmpty, let summary = try? HostLossReport(paths).worstOutcomeSummary(of: names) else {

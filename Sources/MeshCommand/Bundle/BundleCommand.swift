@@ -30,11 +30,13 @@ struct BundleCommand: Command {
         let now = WallTime.currentSeconds()
         let stamp = WallTime.rfc3339(seconds: now).filter { $0.isNumber || $0 == "T" || $0 == "Z" }
         let path = output ?? "mesh-bundle-\(stamp).tar.gz"
-        var content = BundleContent(options.directories)
-        try content.gather()
-        var archive = Archive(modified: now)
-        for (name, text) in content.files { archive.add("mesh-bundle/" + name, Array(text.utf8)) }
-        archive.add("mesh-bundle/MANIFEST", Array(content.manifest(at: now).utf8))
+        var content = SupportBundleContent(options.directories)
+        try content.collectFiles()
+        var archive = TarArchive(modified: now)
+        for (name, text) in content.files {
+            archive.addFile(named: "mesh-bundle/" + name, content: Array(text.utf8))
+        }
+        archive.addFile(named: "mesh-bundle/MANIFEST", content: Array(content.manifest(at: now).utf8))
         let bytes = archive.gzip
         try BundleCommand.write(bytes, to: path)
         if options.json {

@@ -30,7 +30,7 @@ struct Check: Command {
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
         findings += HostChecks.findings()
         findings += UserChecks.findings()
-        if let limits = HostLimits.probe() { findings.append(limits.finding) }
+        if let limits = HostResourceLimitSupport.probe() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
         findings += ReachabilityChecks.findings(paths)
         findings += ClosedPortCheck.findings(of: nil, paths)
@@ -42,7 +42,7 @@ struct Check: Command {
         findings += VolumeChecks.findings(paths)
         findings += ProjectFileChecks.findings(paths)
         findings += EmbeddedFileOrderRepair.findings(paths)
-        findings += IgnoredSettings.findings(paths)
+        findings += IneffectiveProtectionSettings.findings(paths)
         findings += ReservedNamespace.findings(paths)
         findings += SiteReport.findings(paths)
         findings += PolicyChecks.findings(paths)
@@ -77,7 +77,7 @@ struct Check: Command {
             return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
         }
         guard !all, isatty(STDOUT_FILENO) == 1 else {
-            return CommandOutput(text: Check.text(findings), exitCode: exitCode)
+            return CommandOutput(text: Check.tableText(findings), exitCode: exitCode)
         }
         // Of the `ok` rows about losing a host, show only those for services with volumes, because other services simply restart
         // elsewhere.
@@ -85,10 +85,10 @@ struct Check: Command {
         let shown: [Finding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs
         let rest = Finding.ok("the rest", "\(findings.count - shown.count) more lines: mesh check --all")
-        return CommandOutput(text: Check.text(shown + [rest]), exitCode: exitCode)
+        return CommandOutput(text: Check.tableText(shown + [rest]), exitCode: exitCode)
     }
 
-    private static func text(_ findings: [Finding]) -> String {
+    private static func tableText(_ findings: [Finding]) -> String {
         var table = Table(["", "", ""])
         for finding in findings {
             let fix = finding.fix.isEmpty ? "" : "; \(finding.fix)"

@@ -19,10 +19,11 @@ struct NamespaceProbe: Equatable {
     static func run() -> NamespaceProbe {
         var found = mesh_namespace_probe()
         guard mesh_probe_namespaces(&found) == 0 else { return NamespaceProbe(namespaces: errno) }
-        func result(_ code: Int32) -> Int32? { code < 0 ? nil : code }
+        func errnoIfAttempted(_ code: Int32) -> Int32? { code < 0 ? nil : code }
         return NamespaceProbe(
-            namespaces: result(found.namespaces), maps: result(found.maps), veth: result(found.veth),
-            tap: result(found.tap),
-            proc: result(found.proc))
+            namespaces: errnoIfAttempted(found.namespaces), maps: errnoIfAttempted(found.maps),
+            veth: errnoIfAttempted(found.veth),
+            tap: errnoIfAttempted(found.tap),
+            proc: errnoIfAttempted(found.proc))
     }
 }

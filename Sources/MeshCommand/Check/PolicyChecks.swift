@@ -18,12 +18,12 @@ enum PolicyChecks {
                 [PolicyChecks.currentPolicyFinding(standing.first)]
                 + (standing.count > 1 ? [divergentPoliciesFinding(standing)] : [])
                 + checkSigningKey(paths)
-            let ignored: Finding? = try RequestRuleSupport.problem(
-                with: standing.flatMap(\.document.allRules), paths, instances: instances
+            let ignored: Finding? = try RequestRuleSupport.unsupportedRulesMessage(
+                for: standing.flatMap(\.document.allRules), paths, instances: instances
             ).map {
                 .bad("request rules", $0, fix: RequestRuleSupport.fix)
             }
-            return try own + (ignored.map { [$0] } ?? []) + ForwarderChecks.findings(instances, paths)
+            return try own + (ignored.map { [$0] } ?? []) + ForwardedPortRuleChecks.findings(instances, paths)
                 + instances.compactMap { checkSidecarPolicy($0, held) }
         } catch {
             return [.bad("policy", error.what, fix: error.fix)]
@@ -55,7 +55,7 @@ enum PolicyChecks {
     private static func checkSigningKey(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.policyKeyFile) != nil else { return [] }
         do throws(CommandError) {
-            let key = try PolicyKey.installed(paths)
+            let key = try PolicyKey.loadInstalled(paths)
             let end = Int(key.certificate.notAfter.seconds)
             let text = "certified until \(WallTime.rfc3339(seconds: end))"
             let left = end - WallTime.currentSeconds()

@@ -11,7 +11,7 @@ enum ReachabilityChecks {
     /// Returns the reachability findings, or none if the node has no config file or doesn't respond.
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let status = nodeStatus(paths) else { return [] }
-        return [finding(status)] + (status.internet.map { [$0.finding] } ?? [])
+        return [reachabilityFinding(status)] + (status.internet.map { [$0.finding] } ?? [])
     }
 
     /// Returns the node's status, or nil if the node has no config file or doesn't respond within 2 seconds.
@@ -39,7 +39,7 @@ enum ReachabilityChecks {
         )
     }
 
-    static func finding(_ status: NodeStatus) -> Finding {
+    static func reachabilityFinding(_ status: NodeStatus) -> Finding {
         let subject = "calls from other hosts"
         let seen = status.seenAt.map { ", which is behind a router at \($0.address)" } ?? ""
         switch status.isReachable {

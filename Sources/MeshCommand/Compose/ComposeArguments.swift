@@ -18,7 +18,8 @@ struct ComposeArguments {
         // to a plugin.
         for _ in 0..<2 {
             if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
-            try parseOptions(&rest, of: ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
+            try parseOptions(
+                &rest, knownOptions: ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
             guard rest.first == "compose" else { break }
             rest.removeFirst()
         }
@@ -36,22 +37,23 @@ struct ComposeArguments {
         }
         self.verb = verb
         // For `run` and `exec`, the arguments after the service name belong to the program, and aren't parsed as options.
-        try parseAll(rest, of: verb.options, endingAtOperand: verb == .run || verb == .exec)
+        try parseOptionsAndOperands(
+            rest, knownOptions: verb.options, endingAtOperand: verb == .run || verb == .exec)
     }
 
     /// Parses the arguments that follow or precede a docker client subcommand.
     init(_ words: [String], options known: [ComposeOption], endingAtOperand: Bool) throws(CommandError) {
-        try parseAll(words[...], of: known, endingAtOperand: endingAtOperand)
+        try parseOptionsAndOperands(words[...], knownOptions: known, endingAtOperand: endingAtOperand)
     }
 
-    private mutating func parseAll(
-        _ words: ArraySlice<String>, of known: [ComposeOption], endingAtOperand: Bool
+    private mutating func parseOptionsAndOperands(
+        _ words: ArraySlice<String>, knownOptions known: [ComposeOption], endingAtOperand: Bool
     )
         throws(CommandError)
     {
         var rest: ArraySlice<String> = words
         while !rest.isEmpty {
-            let hasEnded: Bool = try parseOptions(&rest, of: known)
+            let hasEnded: Bool = try parseOptions(&rest, knownOptions: known)
             let count: Int = hasEnded || endingAtOperand ? rest.count : 1
             operands += rest.prefix(count)
             rest = rest.dropFirst(count)
@@ -61,7 +63,7 @@ struct ComposeArguments {
     /// Parses the options that precede a top-level mesh subcommand, as in `mesh -f prod.yaml up`, and removes them from `words`.
     init(leading words: inout [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        try parseOptions(&rest, of: ComposeSubcommand.leadingOptions)
+        try parseOptions(&rest, knownOptions: ComposeSubcommand.leadingOptions)
         words = Array(rest)
     }
 
@@ -69,7 +71,7 @@ struct ComposeArguments {
     ///
     /// - Returns: whether `--` has ended the options.
     @discardableResult
-    private mutating func parseOptions(_ rest: inout ArraySlice<String>, of known: [ComposeOption])
+    private mutating func parseOptions(_ rest: inout ArraySlice<String>, knownOptions known: [ComposeOption])
         throws(CommandError) -> Bool
     {
         while let word = rest.first, word.hasPrefix("-"), word != "-" {
@@ -127,7 +129,7 @@ struct ComposeArguments {
         guard let value = given else {
             throw CommandError("\(typed) needs a value", fix: "add a value after the flag", exitCode: 64)
         }
-        func isOn() throws(CommandError) -> Bool {
+        func booleanValue() throws(CommandError) -> Bool {
             if ["1", "t", "true"].contains(value.lowercased()) { return true }
             if ["0", "f", "false"].contains(value.lowercased()) { return false }
             throw CommandError(
@@ -135,8 +137,8 @@ struct ComposeArguments {
                 exitCode: 64)
         }
         switch option.effect {
-        case .flag(let flag): options[flag] = try isOn() ? [] : nil
-        case .negation(let flag): if try !isOn() { options[flag] = [] }
+        case .flag(let flag): options[flag] = try booleanValue() ? [] : nil
+        case .negation(let flag): if try !booleanValue() { options[flag] = [] }
         case .value(let name): options[name, default: []].append(value)
         case .variable(let name): variables[name] = value
         case .ignored, .refused: break

@@ -45,28 +45,28 @@ struct ComposeCommand: ParsableCommand {
         guard let verb = arguments.verb, !arguments.wantsHelp else {
             return try CommandOutput(text: ComposeHelp.text(of: arguments.verb)).emit()
         }
-        var translation = try ComposeTranslation(verb, arguments)
-        try translation.chooseMachine(arguments, isLinked: isLinked)
+        var translation = try ComposeCommandTranslator(verb, arguments)
+        try translation.selectTargetMachine(arguments, invokedAsDocker: isLinked)
         try translation.run()
     }
 }
 
-struct ComposeTranslation {
+struct ComposeCommandTranslator {
     private let verb: ComposeSubcommand
     private let operands: [String]
     private(set) var request: ProjectRequest
 
     init(_ verb: ComposeSubcommand, _ arguments: ComposeArguments) throws {
         (self.verb, operands) = (verb, arguments.operands)
-        guard ComposeTranslation.operandCounts(of: verb).contains(operands.count) else {
+        guard ComposeCommandTranslator.allowedOperandCounts(of: verb).contains(operands.count) else {
             throw CommandError(
                 "compose \(verb.rawValue) does not accept \(operands.count) arguments",
                 fix: "usage: compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)")
         }
         var request = ProjectRequest(
-            verb: ComposeTranslation.requestVerb(of: verb), options: arguments.options)
+            verb: ComposeCommandTranslator.requestVerb(of: verb), options: arguments.options)
         request.selection = try request.extractSelection()
-        try request.selection.projectName.map(ComposeTranslation.check(projectName:))
+        try request.selection.projectName.map(ComposeCommandTranslator.validateProjectName(_:))
         request.services = operands
         request.set([.compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps)])
         switch verb {
@@ -86,7 +86,7 @@ struct ComposeTranslation {
 
     /// Selects the target machine from the docker client's settings, and rejects unsupported settings before anything is read or
     /// changed.
-    mutating func chooseMachine(_ arguments: ComposeArguments, isLinked: Bool) throws {
+    mutating func selectTargetMachine(_ arguments: ComposeArguments, invokedAsDocker isLinked: Bool) throws {
         guard ![.version, .config].contains(verb) else {
             // `version` and `config` don't need the target machine, so don't query it for its projects.
             if try SSHHost.fromEnvironment() != nil { KnownProjects.ofOtherMachine = { [] } }
@@ -94,7 +94,7 @@ struct ComposeTranslation {
         }
         let target = try DockerTarget(arguments.variables)
         try target.selectMeshHost()
-        try HostInquiry.useRemoteProjects()
+        try RemoteHostQueries.useRemoteProjects()
         request.selection.refusesEjected = isLinked
         guard [.up, .create, .scale, .pull, .build, .run].contains(verb) else { return }
         try target.settings.validateImageSettings(
@@ -102,7 +102,7 @@ struct ComposeTranslation {
         request.set([.proxy: target.settings.proxyVariables(for: target.endpoint)])
     }
 
-    private static func check(projectName name: String) throws {
+    private static func validateProjectName(_ name: String) throws {
         let isValid: Bool = name.allSatisfy {
             $0.isASCII && ($0.isLowercase || $0.isNumber || "-_".contains($0))
         }
@@ -112,7 +112,7 @@ struct ComposeTranslation {
             fix: "use lowercase letters, digits, - and _, and start with a letter or digit")
     }
 
-    private static func operandCounts(of verb: ComposeSubcommand) -> ClosedRange<Int> {
+    private static func allowedOperandCounts(of verb: ComposeSubcommand) -> ClosedRange<Int> {
         switch verb {
         case .ls, .version: 0...0
         case .cp, .port: 2...2
@@ -136,19 +136,21 @@ struct ComposeTranslation {
         }
         switch verb {
         case .up, .create, .scale, .pull, .build, .run: try request.perform()
-        case .version: try version().emit()
-        case .config: try ComposeConfig(request).answer().emit()
+        case .version: try versionOutput().emit()
+        case .config: try ComposeConfig(request).makeOutput().emit()
         case .exec: try MeshProcess.runSubcommand(try execArguments())
-        case .logs: try logs()
-        case .cp: try copy()
+        case .logs: try runLogsCommand()
+        case .cp: try runCopyCommand()
         case .rm where !request.has(.force) && !request.has(.diff):
             let selection = try ServiceRequest(request)
-            if try ComposeTranslation.promptForRemoval(selection) { try selection.answer().emit() }
-        default: try ServiceRequest(request).answer().emit()
+            if try ComposeCommandTranslator.promptForRemoval(selection) {
+                try selection.runOnTargetHost().emit()
+            }
+        default: try ServiceRequest(request).runOnTargetHost().emit()
         }
     }
 
-    private func version() -> CommandOutput {
+    private func versionOutput() -> CommandOutput {
         let number: String = ComposeCommand.followedVersion
         if request.has(.short) { return CommandOutput(text: number + "\n") }
         return CommandOutput(
@@ -173,35 +175,35 @@ struct ComposeTranslation {
     // MARK: Subcommands delegated to mesh's own commands
 
     /// Returns the service's `NAMESPACE/NAME`, followed by the instance number if `--index` was given and isn't 0.
-    private func instance(of service: ProjectOutline.Service) -> String {
+    private func instanceArgument(for service: ProjectOutline.Service) -> String {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }
 
     private func execArguments() throws -> [String] {
         // Accept any service name, because docker compose also allows `exec` in a service that is no longer in the file.
         var outline: ProjectOutline = try ServiceRequest(request).outline
-        outline.chooseByName()
+        outline.selectAllExistingServices()
         let service: ProjectOutline.Service = try outline.selectedServices(request.services)[0]
         let hasInput: Bool = !request.has(.noInput) && !request.has(.detach)
         let hasTerminal: Bool =
             hasInput && !request.has(.noTerminal) && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
-        if request.has(.noInput) { ProjectRequest.closeInput() }
+        if request.has(.noInput) { ProjectRequest.redirectStdinToNull() }
         let flags: [String] = [("-i", hasInput), ("-t", hasTerminal), ("-d", request.has(.detach))].filter(
             \.1
         ).map(\.0)
         let program: [String] = service.program.map { ["--program", $0] } ?? []
-        return ["exec"] + flags + request.words(for: .env, .user, .workdir) + program + [
-            instance(of: service), "--",
+        return ["exec"] + flags + request.commandLineArguments(for: .env, .user, .workdir) + program + [
+            instanceArgument(for: service), "--",
         ]
             + request.command
     }
 
-    private func logs() throws {
+    private func runLogsCommand() throws {
         let outline: ProjectOutline = try ServiceRequest(request).outline
         let services: [ProjectOutline.Service] = try outline.selectedServices(request.services)
         let names: [String] =
             outline.isChosenByName && request.services.isEmpty
-            ? [outline.namespace + "/*"] : Set(services.map(instance)).sorted()
+            ? [outline.namespace + "/*"] : Set(services.map(instanceArgument)).sorted()
         guard !names.isEmpty else { return }
         let program: [String] =
             services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
@@ -210,19 +212,21 @@ struct ComposeTranslation {
         try MeshProcess.runSubcommand(["logs"] + form + request.logArguments + program + names)
     }
 
-    private func copy() throws {
+    private func runCopyCommand() throws {
         var copy = try FileCopy(from: operands[0], to: operands[1])
         let selection = try ServiceRequest(request)
         let service: ProjectOutline.Service = try selection.outline.selectedServices(request.services)[0]
         copy.applyDockerOptions(request, program: service.program)
         let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
-        try copy.run(at: isForAll ? try selection.instances(of: service) : [instance(of: service)])
+        try copy.copyFiles(
+            forInstances: isForAll
+                ? try selection.instanceNames(of: service) : [instanceArgument(for: service)])
     }
 }
 
 extension ProjectRequest {
     /// Returns the given options as command-line arguments for mesh's top-level commands.
-    func words(for options: RequestOption...) -> [String] {
+    func commandLineArguments(for options: RequestOption...) -> [String] {
         options.filter(has).flatMap { option in
             values(option).isEmpty
                 ? ["--\(option.rawValue)"] : values(option).flatMap { ["--\(option.rawValue)", $0] }
@@ -230,7 +234,8 @@ extension ProjectRequest {
     }
 
     var logArguments: [String] {
-        words(for: .follow, .timestamps, .tail) + words(for: .since, .until).map(LogTime.fromLocalZone)
+        commandLineArguments(for: .follow, .timestamps, .tail)
+            + commandLineArguments(for: .since, .until).map(LogTime.convertingLocalTimeToUTC)
     }
 }
 

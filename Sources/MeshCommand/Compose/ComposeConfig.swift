@@ -8,24 +8,25 @@ import Workloads
 
 struct ComposeConfig {
     private let request: ProjectRequest
-    @Boxed private var compose: AppliedCompose
+    @Boxed private var compose: LoadedComposeProject
 
     init(_ request: ProjectRequest) throws {
         self.request = request
         compose = try request.readCompose()
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         _ = try ProjectOutline(compose).selectedServices(request.services)
-        let model: ComposeModel
-        do throws(FileNote) { model = try compose.plan.model(of: request.services) } catch {
+        let model: NormalizedComposeValue
+        do throws(FileNote) { model = try compose.plan.normalizedConfig(ofServices: request.services) } catch
+        {
             throw CommandError(
                 "\(error.file ?? compose.source):\(error.line): \(error.error.what)", fix: error.error.fix)
         }
         let warning: String = compose.plan.project.missing.map {
             Table.sanitized("\($0.file ?? ""):\($0.line): note: \($0.error)") + "\n"
         }.joined()
-        if let names = names(in: model) {
+        if let names = requestedNames(in: model) {
             return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)
         }
         // Treat a key that mesh can't run as an error, because scripts use `config` to validate a file.
@@ -43,7 +44,7 @@ struct ComposeConfig {
     }
 
     /// Returns the names that an option such as `--services` requests, or nil if the whole project should be printed.
-    private func names(in model: ComposeModel) -> [String]? {
+    private func requestedNames(in model: NormalizedComposeValue) -> [String]? {
         if request.has(.profiles) { return compose.plan.profiles }
         if request.has(.services) { return ComposeConfig.inStartOrder(model["services"]?.members ?? []) }
         if request.has(.images) {
@@ -55,7 +56,7 @@ struct ComposeConfig {
         return model[section.rawValue]?.members.map(\.key) ?? []
     }
 
-    private static func inStartOrder(_ services: [ComposeModel.Member]) -> [String] {
+    private static func inStartOrder(_ services: [NormalizedComposeValue.Member]) -> [String] {
         let needs: [String: [String]] = Dictionary(
             services.map { ($0.key, $0.value["depends_on"]?.members.map(\.key) ?? []) }
         ) { $1 }

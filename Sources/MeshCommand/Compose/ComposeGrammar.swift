@@ -60,7 +60,7 @@ extension [ComposeOption] {
         [ComposeOption(names, nil, .negation(option), help: help)]
     }
 
-    static func variable(_ name: String, _ names: String, help: String) -> [ComposeOption] {
+    static func environmentVariable(_ name: String, _ names: String, help: String) -> [ComposeOption] {
         [ComposeOption(names, nil, .variable(name), help: help)]
     }
 
@@ -81,7 +81,7 @@ enum ComposeSubcommand: String, CaseIterable {
         build
     case port, ls, images, volumes, top, version
 
-    private static let useDocker: String = "use \(RealDocker.compose) for this"
+    private static let useDocker: String = "use \(RealDockerLocator.compose) for this"
 
     /// The compose subcommands that mesh doesn't support, each with a suggested alternative.
     static let refused: [String: String] = [
@@ -98,10 +98,11 @@ enum ComposeSubcommand: String, CaseIterable {
     /// The docker client's options. They precede `compose`, or the subcommand if mesh is invoked as `docker-compose`.
     static var clientOptions: [ComposeOption] {
         ([
-            .variable(
+            .environmentVariable(
                 "DOCKER_HOST", "H host", help: "Act on this machine: a local socket, or ssh://USER@MACHINE."),
-            .variable("DOCKER_CONTEXT", "c context", help: "Act on the machine of this docker context."),
-            .variable("DOCKER_CONFIG", "config", help: "Directory of docker's client settings."),
+            .environmentVariable(
+                "DOCKER_CONTEXT", "c context", help: "Act on the machine of this docker context."),
+            .environmentVariable("DOCKER_CONFIG", "config", help: "Directory of docker's client settings."),
             .ignored("D debug", "l log-level=", "tls", "tlsverify", "tlscacert=", "tlscert=", "tlskey="),
         ] as [[ComposeOption]]).flatMap { $0 }
     }
@@ -256,7 +257,7 @@ enum ComposeSubcommand: String, CaseIterable {
             "variables", "environment", "models", "no-consistency", "no-env-resolution", "no-interpolate",
             "no-normalize",
             "no-path-resolution", "resolve-image-digests", "lock-image-digests",
-            fix: "use \(RealDocker.compose) config, which needs no engine"),
+            fix: "use \(RealDockerLocator.compose) config, which needs no engine"),
     ]
 
     private static let buildOptions: [[ComposeOption]] = [

@@ -7,35 +7,35 @@ enum ComposeHelp {
     static func text(of verb: ComposeSubcommand?) -> String {
         guard let verb else {
             let verbs: [String] = ComposeSubcommand.allCases.map {
-                CommandList.row($0.rawValue, $0.usage.summary)
+                CommandList.helpRow($0.rawValue, $0.usage.summary)
             }
             return "Usage: mesh compose [OPTIONS] COMMAND\n\n\(ComposeCommand.configuration.abstract)\n"
-                + sections(ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
+                + optionSections(ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
                 + "\nCommands:\n"
                 + verbs.joined()
-                + list("Not supported", ComposeSubcommand.refused.keys.sorted())
+                + titledList("Not supported", ComposeSubcommand.refused.keys.sorted())
         }
         return
             "Usage: mesh compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)\n\n\(verb.usage.summary)\n"
-            + sections(verb.options)
+            + optionSections(verb.options)
     }
 
-    private static func sections(_ options: [ComposeOption]) -> String {
+    private static func optionSections(_ options: [ComposeOption]) -> String {
         var (rows, ignored, refused): (String, [String], [String]) = ("", [], [])
         for option in options {
             switch option.effect {
             case .flag(let meant), .value(let meant), .negation(let meant):
                 let value: String = option.takesValue ? " <\(meant.help.valueName ?? "value")>" : ""
-                rows += CommandList.row(option.spelling + value, option.help ?? meant.help.abstract)
-            case .variable: rows += CommandList.row(option.spelling + " <value>", option.help ?? "")
+                rows += CommandList.helpRow(option.spelling + value, option.help ?? meant.help.abstract)
+            case .variable: rows += CommandList.helpRow(option.spelling + " <value>", option.help ?? "")
             case .ignored: ignored.append(option.spelling)
             case .refused: refused.append(option.spelling)
             }
         }
-        return "\nOptions:\n" + rows + list("Without effect", ignored) + list("Refused", refused)
+        return "\nOptions:\n" + rows + titledList("Without effect", ignored) + titledList("Refused", refused)
     }
 
-    private static func list(_ title: String, _ items: [String]) -> String {
-        items.isEmpty ? "" : "\n" + CommandList.row(title + ":", items.joined(separator: ", "))
+    private static func titledList(_ title: String, _ items: [String]) -> String {
+        items.isEmpty ? "" : "\n" + CommandList.helpRow(title + ":", items.joined(separator: ", "))
     }
 }

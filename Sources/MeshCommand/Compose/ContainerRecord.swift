@@ -55,7 +55,7 @@ struct ContainerRecord {
         let service: String =
             outline.services.first { $0.workload == run.workload }?.name ?? run.workload.name
         let name: String = "\(outline.name)-\(service)-run-\(run.id.prefix(12))"
-        let age: String = age(seconds: UInt64(clamping: WallTime.currentSeconds() - run.startedAt))
+        let age: String = ageText(seconds: UInt64(clamping: WallTime.currentSeconds() - run.startedAt))
         let labels: [String] = ["oneoff=True", "project=\(outline.name)", "service=\(service)"]
         return .object([
             "ID": .text(isTruncated ? String(run.id.prefix(12)) : run.id), "Name": .text(name),
@@ -119,10 +119,10 @@ struct ContainerRecord {
     }
 
     private var age: String {
-        ContainerRecord.age(seconds: (container.instance?.duration.milliseconds ?? 0) / 1_000)
+        ContainerRecord.ageText(seconds: (container.instance?.duration.milliseconds ?? 0) / 1_000)
     }
 
-    private static func age(seconds: UInt64) -> String {
+    private static func ageText(seconds: UInt64) -> String {
         let units: [(seconds: UInt64, name: String)] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
         guard let unit = units.first(where: { seconds >= 2 * $0.seconds }) else {
             return seconds == 0 ? "Less than a second" : seconds == 1 ? "1 second" : "\(seconds) seconds"

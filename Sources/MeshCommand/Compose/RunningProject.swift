@@ -85,7 +85,8 @@ struct RunningProject {
         Dictionary(grouping: try runner.map(PsReport.allInstanceRows) ?? [], by: \.kept.workload)
     }
 
-    func containers(of services: [ProjectOutline.Service], among given: [WorkloadName: [PsRow]]? = nil) throws
+    func containers(of services: [ProjectOutline.Service], statusRows given: [WorkloadName: [PsRow]]? = nil)
+        throws
         -> [ServiceContainer]
     {
         let rows: [WorkloadName: [PsRow]] = try given ?? statusRows()

@@ -27,36 +27,38 @@ struct ServiceControl {
         if request.verb == .down, request.has(.removeOrphans) { lifecycle.endsRunsIn = outline.namespace }
     }
 
-    func answer() throws -> CommandOutput {
+    func makeOutput() throws -> CommandOutput {
         let chosen: [ProjectOutline.Service] = try outline.selectedServices(request.services)
         let orphans: [ProjectOutline.Service] = request.has(.removeOrphans) ? project.orphans : []
         switch request.verb {
-        case .stop: return try change(.stop, chosen, lifecycle)
+        case .stop: return try applyLifecycleChange(.stop, chosen, lifecycle)
         case .restart:
             if outline.isChosenByName, !request.services.isEmpty,
                 let missing = chosen.first(where: { project.specs[$0.workload] == nil })
             {
                 throw CommandError("no such service: \(missing.name)", fix: "run ps -a to list the services")
             }
-            return try change(
+            return try applyLifecycleChange(
                 .restart, request.has(.noDeps) ? chosen : outline.withRestartDependents(chosen), lifecycle)
         case .start where outline.isChosenByName && request.services.isEmpty:
             return try start(chosen.filter { project.specs[$0.workload] != nil })
         case .start: return try start(outline.withDependencies(chosen))
         case .kill: return try kill(chosen + orphans)
         case .rm: return try remove(chosen)
-        default: return try down(chosen + orphans)
+        default: return try runDownCommand(chosen + orphans)
         }
     }
 
     private func run(_ intent: Intent) throws -> CommandOutput {
         var executor: PlanExecutor = request.executor()
-        guard !request.has(.diff) else { return CommandOutput(text: try executor.preview(intent).dryRunText) }
-        try executor.run(intent)
+        guard !request.has(.diff) else {
+            return CommandOutput(text: try executor.makePlan(for: intent).dryRunText)
+        }
+        try executor.planAndExecute(intent)
         return executor.output(json: request.isJSON)
     }
 
-    private func change(
+    private func applyLifecycleChange(
         _ change: LifecycleChange, _ services: [ProjectOutline.Service], _ options: LifecycleOptions
     ) throws -> CommandOutput {
         let names: [WorkloadName] = services.workloads.filter { project.specs[$0] != nil }
@@ -94,7 +96,7 @@ struct ServiceControl {
             // Implement SIGKILL as a stop with a zero timeout, because docker doesn't restart a killed container either.
             var options: LifecycleOptions = lifecycle
             options.stopTimeout = .milliseconds(0)
-            return try change(.stop, living, options)
+            return try applyLifecycleChange(.stop, living, options)
         }
         let names: [WorkloadName] = living.workloads
         if !request.has(.diff) {
@@ -116,14 +118,14 @@ struct ServiceControl {
             project.specs[$0.workload] != nil && !living.contains($0.workload)
         }
         guard !removed.isEmpty else { return CommandOutput(text: "No stopped containers\n") }
-        var data = ServiceData()
+        var data = ServiceDataToDiscard()
         (data.anonymousVolumes, data.removesAnonymous) = (
             removed.flatMap(\.anonymousVolumes), request.has(.volumes)
         )
         return try run(.discard(removed.workloads, data, lifecycle))
     }
 
-    private func down(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
+    private func runDownCommand(_ services: [ProjectOutline.Service]) throws -> CommandOutput {
         guard outline.source != nil || !request.has(.volumes) else {
             throw CommandError(
                 "down -v needs the compose file of \(outline.name) to identify external volumes; nothing "
@@ -131,7 +133,7 @@ struct ServiceControl {
                 fix: "specify the file with -f, or use mesh volume remove")
         }
         if outline.isChosenByName, request.has(.volumes) { try requireKnownVolumes(of: services) }
-        var data = ServiceData()
+        var data = ServiceDataToDiscard()
         data.anonymousVolumes = services.flatMap(\.anonymousVolumes)
         if request.has(.volumes) {
             (data.removesAnonymous, data.volumes) = (true, services.flatMap(\.volumes))

@@ -31,16 +31,16 @@ struct ServiceRequest {
         request = try given.withLocalValues()
         let name: String? =
             request.selection.projectName
-            ?? ComposeEnvironment.commandVariables(request.selection)["COMPOSE_PROJECT_NAME"]
-        let hasFile: Bool = (try? ComposeDirectory.filesToApply([], request.selection)) != nil
+            ?? ComposeEnvironment.projectSelectionVariables(request.selection)["COMPOSE_PROJECT_NAME"]
+        let hasFile: Bool = (try? ComposeProjectFiles.filesToApply([], request.selection)) != nil
         if request.verb == .ls {
             outline = ProjectOutline(ComposeProjectIdentity(writtenName: ""))
         } else if let typed = request.selection.projectName, !typed.isEmpty, request.selection.file.isEmpty {
-            outline = try ServiceRequest.wholeProject(called: typed, request)
+            outline = try ServiceRequest.outlineWithAllProfiles(named: typed, request)
         } else if let name, !name.isEmpty, !hasFile {
-            outline = try ServiceRequest.project(called: name, request)
+            outline = try ServiceRequest.outlineFromName(name, request)
         } else {
-            let compose: AppliedCompose = try request.readCompose()
+            let compose: LoadedComposeProject = try request.readCompose()
             if request.has(.volumes), try SSHHost.fromEnvironment() == nil {
                 try compose.checkProjectNameCollision(in: request.paths)
             }
@@ -52,32 +52,34 @@ struct ServiceRequest {
         }
     }
 
-    private static func project(called name: String, _ request: ProjectRequest) throws -> ProjectOutline {
+    private static func outlineFromName(_ name: String, _ request: ProjectRequest) throws -> ProjectOutline {
         ProjectOutline(
             try KnownProjects(request.paths).project(
-                for: ProjectChoice(writtenName: name), refusesEjected: request.selection.refusesEjected
+                for: ProjectIdentityResolver(writtenName: name),
+                refusesEjected: request.selection.refusesEjected
             ).identity)
     }
 
     /// Returns the outline of a project selected with `-p` and without `-f`. docker compose reads no file in that case. mesh does
     /// read the compose file if it can, to learn which volumes aren't external.
-    private static func wholeProject(called name: String, _ request: ProjectRequest) throws -> ProjectOutline
+    private static func outlineWithAllProfiles(named name: String, _ request: ProjectRequest) throws
+        -> ProjectOutline
     {
         var whole: ProjectRequest = request
         whole.selection.profile = ["*"]
         guard let compose = (try? whole.readCompose()) ?? (try? request.readCompose()) else {
-            return try project(called: name, request)
+            return try outlineFromName(name, request)
         }
         var outline = ProjectOutline(compose)
-        outline.chooseByName()
+        outline.selectAllExistingServices()
         return outline
     }
 
     /// Runs the request on this host, or on the one that `MESH_HOST` names.
-    func answer() throws -> CommandOutput {
+    func runOnTargetHost() throws -> CommandOutput {
         guard let host = try SSHHost.fromEnvironment() else { return try runLocally() }
         if [.restart, .start].contains(request.verb), !request.has(.diff), outline.source != nil {
-            try RemoteProject.sendEdits(for: request, to: host)
+            try RemoteProjectRequest.sendEdits(for: request, to: host)
         }
         let frame: [UInt8] = LengthPrefix.frame(
             CBOR.array([.bytes(request.encoded()), outline.item]).encoded())
@@ -98,20 +100,21 @@ struct ServiceRequest {
     func runLocally() throws -> CommandOutput {
         let project = try RunningProject(outline, request.directories)
         switch request.verb {
-        case .ps, .top, .images, .port, .volumes, .ls: return try ServiceReport(request, project).answer()
-        case .wait: return try ServiceWait(request, project).answer()
+        case .ps, .top, .images, .port, .volumes, .ls:
+            return try ComposeListingCommand(request, project).makeOutput()
+        case .wait: return try ServiceExitWaiter(request, project).makeOutput()
         default:
             return request.adaptedForCompose(
-                try ServiceControl(request, project, checkout: checkout).answer())
+                try ServiceControl(request, project, checkout: checkout).makeOutput())
         }
     }
 
     /// Returns the names of a service's instances, in the form that `mesh exec` accepts.
-    func instances(of service: ProjectOutline.Service) throws -> [String] {
+    func instanceNames(of service: ProjectOutline.Service) throws -> [String] {
         var list = ProjectRequest(verb: .ps, directories: request.directories, services: [service.name])
         list.set([.all: true])
         list.set([.format: ["{{.Number}}"]])
-        let answer: CommandOutput = try ServiceRequest(list, outline).answer()
+        let answer: CommandOutput = try ServiceRequest(list, outline).runOnTargetHost()
         guard answer.exitCode == 0, !answer.text.isEmpty else {
             throw CommandError("no container found for service \(service.name)", fix: "create one with up")
         }

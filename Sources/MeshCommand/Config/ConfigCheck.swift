@@ -24,29 +24,29 @@ struct ConfigCheck: Command {
 
     func makeOutput() throws -> CommandOutput {
         do throws(ConfigurationFailure) {
-            let (what, notes) = try check()
-            guard !json else { return CommandOutput(text: "\(report([], notes))\n") }
+            let (what, notes) = try validateFile()
+            guard !json else { return CommandOutput(text: "\(reportJSON(problems: [], notes: notes))\n") }
             let lines = notes.map { Table.sanitized("\(source.file):\($0.line): note: \($0.error)") + "\n" }
             return CommandOutput(text: lines.joined() + "\(source.file): \(what)\n")
         } catch {
             guard json else { throw error }
-            return CommandOutput(text: "\(report(error.problems, []))\n", exitCode: 2)
+            return CommandOutput(text: "\(reportJSON(problems: error.problems, notes: []))\n", exitCode: 2)
         }
     }
 
     /// Returns a line that names the file's kind and says that it is valid, and any notes.
-    private func check() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
+    private func validateFile() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
         let file = source.file
         let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.policyBytesMaximum)
         switch ConfigurationKind(bytes) {
         case .workload:
             let compiled = try ConfigurationCompiler.compile(
                 bytes, file: file, trustDomain: source.domain.trustDomain)
-            if let trouble = AppliedSchedules.timeZoneError(of: compiled.configuration) {
+            if let trouble = ScheduleValidation.timeZoneError(of: compiled.configuration) {
                 throw ConfigurationFailure(
                     file: file, problems: [ConfigurationProblem(line: compiled.scheduleLine, trouble)])
             }
-            let egress = try EgressNotes.check(compiled, file: file)
+            let egress = try EgressEntryChecks.validateEntries(compiled, file: file)
             return ("\(compiled.configuration.workload) is valid", compiled.notes + egress)
         case .node:
             _ = try NodeConfigurationCompiler.compile(bytes, file: file)
@@ -60,8 +60,8 @@ struct ConfigCheck: Command {
         }
     }
 
-    private func report(_ problems: [ConfigurationProblem], _ notes: [ConfigurationProblem]) -> JSON {
-        func list(_ problems: [ConfigurationProblem]) -> JSON {
+    private func reportJSON(problems: [ConfigurationProblem], notes: [ConfigurationProblem]) -> JSON {
+        func problemsJSON(_ problems: [ConfigurationProblem]) -> JSON {
             .list(
                 problems.map { problem in
                     JSON.object([
@@ -70,6 +70,8 @@ struct ConfigCheck: Command {
                     ])
                 })
         }
-        return .object(["file": .text(source.file), "problems": list(problems), "notes": list(notes)])
+        return .object([
+            "file": .text(source.file), "problems": problemsJSON(problems), "notes": problemsJSON(notes),
+        ])
     }
 }

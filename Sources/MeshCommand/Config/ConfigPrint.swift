@@ -23,7 +23,10 @@ struct ConfigPrint: ParsableCommand {
 
     private func configuration() throws -> WorkloadConfiguration {
         do {
-            guard file == "-" else { return try ConfigurationSource.compiled(file, domain.trustDomain) }
+            guard file == "-" else {
+                return try ConfigurationSource.workloadConfiguration(
+                    file: file, trustDomain: domain.trustDomain)
+            }
             let bytes = try FileContent.readStandardInput(atMost: Limits.configurationBytesMaximum)
             return try WorkloadConfiguration(canonical: bytes)
         } catch let error as CBORError {

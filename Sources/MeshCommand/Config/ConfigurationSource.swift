@@ -22,8 +22,8 @@ struct ConfigurationSource: ParsableArguments {
 
     @OptionGroup var domain: DomainOption
 
-    static func compiled(
-        _ file: String, _ trustDomain: String?
+    static func workloadConfiguration(
+        file: String, trustDomain: String?
     ) throws(ConfigurationFailure) -> WorkloadConfiguration {
         try compile(file, trustDomain).configuration
     }

@@ -62,12 +62,12 @@ enum LaunchCompletion {
 
     private static var zshScript: String {
         let lines = options.map { option in
-            let help = quoted(option.help, "[]:\\")
+            let help = escapedForSingleQuotes(option.help, specialCharacters: "[]:\\")
             let value = option.value.map { value in
                 let action =
                     option.isFile
                     ? "_files" : option.words.isEmpty ? "" : "(\(option.words.joined(separator: " ")))"
-                return ":\(quoted(value, ":\\")):\(action)"
+                return ":\(escapedForSingleQuotes(value, specialCharacters: ":\\")):\(action)"
             }
             return "    '*\(option.name)\(value == nil ? "" : "=")[\(help)]\(value ?? "")' \\"
         }
@@ -82,7 +82,7 @@ enum LaunchCompletion {
     private static var fishScript: String {
         let lines = options.map { option in
             var line =
-                "complete -c mesh-launch -n $before -l \(option.name.dropFirst(2)) -d '\(quoted(option.help, "\\"))'"
+                "complete -c mesh-launch -n $before -l \(option.name.dropFirst(2)) -d '\(escapedForSingleQuotes(option.help, specialCharacters: "\\"))'"
             if option.isFile { line += " -r -F" } else if option.value != nil { line += " -x" }
             if !option.words.isEmpty { line += " -a '\(option.words.joined(separator: " "))'" }
             return line
@@ -96,7 +96,7 @@ enum LaunchCompletion {
     }
 
     /// Escapes `text` for use inside single quotes, putting a backslash before each character in `special`.
-    private static func quoted(_ text: String, _ special: String) -> String {
+    private static func escapedForSingleQuotes(_ text: String, specialCharacters special: String) -> String {
         text.map { character in
             character == "'" ? "'\\''" : special.contains(character) ? "\\\(character)" : String(character)
         }.joined()

@@ -20,7 +20,7 @@ struct DockerConflictCheck {
     /// user can access.
     var client: DockerClient? {
         guard !request.has(.ignoreDocker),
-            let socket = try? DockerSettings().endpoint().socket,
+            let socket = try? DockerSettings().engineEndpoint().socket,
             access(socket, W_OK) == 0 || request.dockerCommand != "docker"
         else { return nil }
         return try? DockerClient(unchecked: request.dockerCommand)
@@ -40,7 +40,8 @@ struct DockerConflictCheck {
         // has ever been applied in mesh, because they are then leftovers.
         let countsStopped: Bool =
             request.verb == .restart && existing.isEmpty
-            && KnownProjects(request.paths).notes(on: outline.namespace).typedDirectory == nil
+            && KnownProjects(request.paths).localMetadata(ofNamespace: outline.namespace).typedDirectory
+                == nil
         guard
             client.outputLines(["ps", "--quiet", "--filter", filter] + (countsStopped ? ["--all"] : []))?
                 .isEmpty
@@ -48,7 +49,8 @@ struct DockerConflictCheck {
         else { return }
         throw CommandError(
             "the containers of \(name) are in docker, not in mesh; nothing was changed",
-            fix: "use \(RealDocker.compose) for this project, or move it with mesh apply --from-docker")
+            fix: "use \(RealDockerLocator.compose) for this project, or move it with mesh apply --from-docker"
+        )
     }
 
     private func isStopped(_ name: WorkloadName) -> Bool {
@@ -59,10 +61,11 @@ struct DockerConflictCheck {
     }
 
     /// Throws if docker has this project under another name. Compose 1 named a project after the target of a symbolic link.
-    func rejectLegacyProjectName(of compose: AppliedCompose) throws(CommandError) {
+    func rejectLegacyProjectName(of compose: LoadedComposeProject) throws(CommandError) {
         let real: String = FilePath.resolvingSymlinks(compose.plan.project.directory)
         guard !compose.hasExplicitName, real != compose.plan.project.directory, let client,
-            KnownProjects(request.paths).notes(on: compose.plan.namespace).typedDirectory == nil
+            KnownProjects(request.paths).localMetadata(ofNamespace: compose.plan.namespace).typedDirectory
+                == nil
         else { return }
         let label: String = "com.docker.compose.project"
         let names: [String]? = client.outputLines([
@@ -81,7 +84,7 @@ struct DockerConflictCheck {
 
     /// Throws if an external volume, or one given to `run -v`, exists in docker or in another project. mesh scopes such volumes
     /// to the project, so the volume would start empty.
-    func rejectForeignVolumes(of workloads: [AppliedWorkload], in compose: AppliedCompose?)
+    func rejectForeignVolumes(of workloads: [AppliedWorkload], in compose: LoadedComposeProject?)
         throws(CommandError)
     {
         guard let compose, !request.has(.fromDocker), !request.has(.ignoreDocker) else { return }
@@ -94,9 +97,10 @@ struct DockerConflictCheck {
             if mounted.contains(title) { names[title] = volume.dockerName }
         }
         guard !names.isEmpty else { return }
-        let stored: Set<String> = try KnownProjects(request.paths).volumes()
+        let stored: Set<String> = try KnownProjects(request.paths).volumeNamesOnAllHosts()
         for (title, name) in names.sorted(by: <) where !stored.contains(title) {
-            if let other = try DockerNames(request.paths).volumes.first(where: { $0.names.contains(name) }) {
+            if let other = try DockerNameIndex(request.paths).volumes.first(where: { $0.names.contains(name) }
+            ) {
                 throw CommandError(
                     "\(name) is a volume of the project \(other.project), and projects can't share a volume; nothing was changed",
                     fix:

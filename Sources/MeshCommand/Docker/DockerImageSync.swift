@@ -15,7 +15,7 @@ import SystemIO
 import Workloads
 
 /// An image's content and timestamps, used to compare docker's image with mesh's. Times are in seconds since 1970.
-struct ImageFacts {
+struct ImageComparisonInfo {
     /// The layers and the settings that a program sees.
     var content: [JSON]
     var created: Int
@@ -29,7 +29,7 @@ struct ImageFacts {
     /// - Parameters:
     ///   - own: mesh's image, or nil if mesh has none with that name.
     ///   - isChanged: whether docker's tag is known to have changed to another image since mesh stored its own.
-    func verdict(against own: ImageFacts?, isChanged: Bool = false) -> ImportDecision {
+    func importDecision(comparedTo own: ImageComparisonInfo?, isChanged: Bool = false) -> ImportDecision {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
         // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen mesh's image.
@@ -78,13 +78,13 @@ struct DockerImageSync {
         project = files.compose?.plan.project
     }
 
-    private static func engine(_ request: ProjectRequest) -> DockerClient? {
+    private static func dockerClient(_ request: ProjectRequest) -> DockerClient? {
         request.shouldPull || request.has(.fromDocker) ? nil : DockerConflictCheck(request).client
     }
 
     /// Imports docker's newer images, and then pulls or builds the images that the workloads need.
     func prepareImages(
-        for workloads: [AppliedWorkload], among all: [AppliedWorkload], received: ReceivedProject?
+        for workloads: [AppliedWorkload], allWorkloads all: [AppliedWorkload], received: ReceivedProject?
     )
         throws
     {
@@ -93,11 +93,11 @@ struct DockerImageSync {
             paths: request.paths, isFresh: request.shouldPull, rebuilds: request.shouldBuild,
             received: received)
         needs.refreshBase = importBaseImage
-        try needs.pullAndBuildImages(workloads, among: all)
+        try needs.pullAndBuildImages(workloads, projectWorkloads: all)
     }
 
     private func importNewerImages(for workloads: [AppliedWorkload]) throws {
-        guard let project, let docker = DockerImageSync.engine(request) else { return }
+        guard let project, let docker = DockerImageSync.dockerClient(request) else { return }
         var seen: Set<ImageName> = []
         for workload in workloads {
             for service in workload.compose?.services ?? [] where service.pulling != .always {
@@ -111,77 +111,78 @@ struct DockerImageSync {
                 }
                 guard let id = json["Id"].text else { continue }
                 let sighting = DockerTagRecord(of: tag, request.paths)
-                let own: ImageFacts? = ownImage(name, of: workload.spec.workload)
+                let own: ImageComparisonInfo? = meshImageInfo(name, of: workload.spec.workload)
                 // Ignore docker's image if mesh is about to build the service, because docker may have built it from an older checkout.
                 let isBuilt: Bool =
                     service.build != nil && (own == nil || request.shouldBuild || service.pulling == .builds)
-                let verdict: ImageFacts.ImportDecision =
-                    isBuilt ? .keep : sighting.verdict(on: json, against: own)
+                let verdict: ImageComparisonInfo.ImportDecision =
+                    isBuilt ? .keep : sighting.importDecision(for: json, comparedTo: own)
                 if verdict == .take, request.has(.compose), !workload.spec.placement.update.isSet {
                     try importImage(id, called: tag, as: name, from: docker)
                 } else if verdict != .keep {
-                    warn(of: tag, as: name, unusedBy: service.service)
+                    warnAboutNewerImage(of: tag, as: name, unusedBy: service.service)
                     continue
                 }
-                sighting.record(id, beside: ownImage(name, of: workload.spec.workload))
+                sighting.recordImageID(id, meshImage: meshImageInfo(name, of: workload.spec.workload))
             }
         }
     }
 
     /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
     func importBaseImage(_ name: ImageName) throws(CommandError) {
-        guard name.digest == nil, let docker = DockerImageSync.engine(request),
+        guard name.digest == nil, let docker = DockerImageSync.dockerClient(request),
             let json = try? docker.inspectImage(name.shortName), let id = json["Id"].text
         else { return }
-        var own: ImageFacts? { store.image(name).map { ImageFacts($0, request.paths) } }
+        var own: ImageComparisonInfo? { store.image(name).map { ImageComparisonInfo($0, request.paths) } }
         let sighting = DockerTagRecord(of: name.shortName, request.paths)
-        let verdict: ImageFacts.ImportDecision = sighting.verdict(on: json, against: own)
+        let verdict: ImageComparisonInfo.ImportDecision = sighting.importDecision(for: json, comparedTo: own)
         if verdict == .take, request.has(.compose) {
             do { try importImage(id, called: name.shortName, as: name, from: docker) } catch {
                 throw CommandError(error)
             }
         } else if verdict != .keep {
-            return warn(of: name.shortName, as: name, unusedBy: "the build")
+            return warnAboutNewerImage(of: name.shortName, as: name, unusedBy: "the build")
         }
-        sighting.record(id, beside: own)
+        sighting.recordImageID(id, meshImage: own)
     }
 
     private func importImage(_ id: String, called tag: String, as name: ImageName, from docker: DockerClient)
         throws
     {
         UserNotices.send("mesh: importing \(tag) from docker, which has a newer image\n")
-        _ = try docker.saveImage(id, as: name, in: store, replaces: true)
+        _ = try docker.importImage(id, as: name, in: store, replaces: true)
     }
 
-    private func warn(of tag: String, as name: ImageName, unusedBy user: String) {
+    private func warnAboutNewerImage(of tag: String, as name: ImageName, unusedBy user: String) {
         UserNotices.send(
             "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
                 + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
     }
 
-    private func ownImage(_ name: ImageName, of workload: WorkloadName) -> ImageFacts? {
+    private func meshImageInfo(_ name: ImageName, of workload: WorkloadName) -> ImageComparisonInfo? {
         if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
-            return ImageFacts(image, request.paths)
+            return ImageComparisonInfo(image, request.paths)
         }
         // The image isn't stored here, but another host in the domain has it if the deployment order names it.
         guard
             let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: request.paths),
             order.spec?.images[name] != nil
         else { return nil }
-        return ImageFacts(content: [], created: 0, named: Int(clamping: order.issuedAt.milliseconds / 1_000))
+        return ImageComparisonInfo(
+            content: [], created: 0, named: Int(clamping: order.issuedAt.milliseconds / 1_000))
     }
 
     /// Prints a note for each image that was built or tagged in the local docker engine, because with `MESH_HOST` it isn't sent
     /// to the remote machine.
     static func noteUnsentImages(_ workloads: [AppliedWorkload], _ request: ProjectRequest) {
-        guard let docker = engine(request) else { return }
+        guard let docker = dockerClient(request) else { return }
         let services: [ComposeWorkload] = workloads.compactMap(\.compose).flatMap(\.services)
         for name in Set(
             services.filter { $0.build == nil && $0.pulling != .always }.map(\.configuration.image.name)
         ).sorted()
         where !name.isEmpty {
             guard let json = try? docker.inspectImage(name) else { return }
-            guard json != .null, ImageFacts(docker: json).named != nil else { continue }
+            guard json != .null, ImageComparisonInfo(docker: json).named != nil else { continue }
             UserNotices.send(
                 "note: docker on this machine has its own image \(name), which isn't sent; push it, and use --pull always\n"
             )

@@ -44,7 +44,7 @@ struct DockerOptions: ParsableArguments {
         }
     }
 
-    func fill(_ request: inout ProjectRequest) {
+    func applyOptions(to request: inout ProjectRequest) {
         request.set([.fromDocker: fromDocker, .replace: replace, .ignoreDocker: ignoreDocker])
         request.dockerCommand = command
     }
@@ -54,7 +54,7 @@ struct DockerImport {
     private(set) var lines: [String] = []
     private let project: ComposeProject
     private let namespace: String
-    private let engine: DockerVolumes
+    private let engine: DockerVolumeCopier
     private let directories: MeshDirectories
     /// The containers of the project's services. One-off containers of `docker compose run` are neither imported nor stopped.
     private let containers: [ComposeContainer]
@@ -69,34 +69,35 @@ struct DockerImport {
     /// Whether mesh's copies are up to date: the import completed, and no docker container has been started since.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
-    init(_ compose: AppliedCompose, _ request: ProjectRequest) throws {
+    init(_ compose: LoadedComposeProject, _ request: ProjectRequest) throws {
         (project, namespace) = (compose.plan.project, compose.plan.namespace)
         (directories, replaces) = (request.directories, request.has(.replace))
-        engine = DockerVolumes(docker: try DockerClient(request.dockerCommand), project: project.dockerName)
+        engine = DockerVolumeCopier(
+            docker: try DockerClient(request.dockerCommand), project: project.dockerName)
         record = try DockerImportRecord(of: namespace, request.paths, locks: request.has(.fromDocker))
         let all: [ComposeContainer] = try ComposeContainer.all(of: project.dockerName, engine.docker)
         (containers, oneOffs) = (all.filter { !$0.isOneOff }, all.filter(\.isOneOff))
         dockerVolumes = Set(try engine.volumes())
         let names = Set(compose.workloads.map(\.spec.workload))
-        isRunningInMesh = try DomainHosts.runsAny(of: names, request.directories)
+        isRunningInMesh = try DomainHosts.isAnyOrderedToRun(of: names, request.directories)
     }
 
     // MARK: Detecting an existing docker project
 
     /// Throws if starting the project in mesh would run it alongside docker's instance, or without docker's data.
     static func checkDockerConflict(
-        _ compose: AppliedCompose, _ request: ProjectRequest
+        _ compose: LoadedComposeProject, _ request: ProjectRequest
     ) throws {
         let variables: [String: String] = ProcessEnvironment.environment()
         let sockets: [String] =
             ["/var/run/docker.sock", "\(variables["XDG_RUNTIME_DIR"] ?? "")/docker.sock"]
-            + [try? DockerSettings().endpoint().socket].compactMap { $0 }
+            + [try? DockerSettings().engineEndpoint().socket].compactMap { $0 }
         let mayHaveEngine: Bool =
             request.dockerCommand != "docker" || variables["DOCKER_HOST"] != nil
             || sockets.contains { FileStatus($0) != nil }
         guard mayHaveEngine, !request.has(.ignoreDocker),
             case let names = Set(compose.workloads.map(\.spec.workload)),
-            try !DomainHosts.runsAny(of: names, request.directories)
+            try !DomainHosts.isAnyOrderedToRun(of: names, request.directories)
         else { return }
         guard let move = try? DockerImport(compose, request) else {
             let name: String = compose.plan.project.dockerName
@@ -127,7 +128,7 @@ struct DockerImport {
     }
 
     /// Returns the `NAMESPACE/NAME` of mesh's volumes on all hosts.
-    private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumes() }
+    private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumeNamesOnAllHosts() }
 
     /// Maps `NAMESPACE/NAME` to the docker name, for each volume in the compose file that exists in docker.
     private var namedVolumes: [String: String] {
@@ -151,7 +152,7 @@ struct DockerImport {
         else {
             throw CommandError(
                 "docker has no project \(project.dockerName)",
-                fix: "use -p with a name from \(RealDocker.compose) ls, or omit --from-docker")
+                fix: "use -p with a name from \(RealDockerLocator.compose) ls, or omit --from-docker")
         }
         guard !isCopied || replaces && !isRunningInMesh else {
             return try importMissingVolumes(of: workloads)
@@ -170,12 +171,12 @@ struct DockerImport {
         guard !missing.isEmpty else {
             return lines.append("note: docker's project was already imported, so nothing is copied again")
         }
-        for name in missing.values { try engine.requireNoOtherUsers(to: name, besides: []) }
+        for name in missing.values { try engine.requireNoOtherContainers(using: name, except: []) }
         try rejectAlreadyImported(Array(missing.values))
         let existing: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
         try importImages(of: workloads.filter { existing[$0.spec.workload] == nil })
         let imports: [ImportedVolume] = try copyVolumes(missing)
-        try record.add(imports)
+        try record.addImportedVolumes(imports)
     }
 
     private mutating func importImages(of workloads: [AppliedWorkload]) throws {
@@ -185,10 +186,10 @@ struct DockerImport {
             for service in workload.compose?.services ?? [] {
                 guard let name = try? ImageName(parsing: service.configuration.image.name),
                     name.digest == nil,
-                    let id = try image(of: service, named: name)
+                    let id = try dockerImageID(of: service, named: name)
                 else { continue }
                 let known: StoredImage? = taken["\(name.fullName) \(id)"]
-                let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
+                let image: StoredImage = try known ?? engine.docker.importImage(id, as: name, in: store)
                 taken["\(name.fullName) \(id)"] = image
                 try store.recordDockerImport(image, as: name, for: workload.spec.workload)
                 if known == nil { lines.append("\(name.shortName): imported from docker") }
@@ -196,7 +197,7 @@ struct DockerImport {
         }
     }
 
-    private func image(of service: ComposeWorkload, named name: ImageName) throws -> String? {
+    private func dockerImageID(of service: ComposeWorkload, named name: ImageName) throws -> String? {
         let tags: [String] = project.builtImageNames(of: service.service) + [name.shortName]
         return try containers.first { $0.service == service.service }?.image
             ?? tags.flatMap { try engine.docker.run(["images", "--quiet", "--no-trunc", $0]) }.first
@@ -231,10 +232,12 @@ struct DockerImport {
 
     mutating func stopDocker(for plan: DockerImportPlan) throws {
         let volumes: [String: String] = plan.volumes
-        for name in volumes.values { try engine.requireNoOtherUsers(to: name, besides: containers.map(\.id)) }
+        for name in volumes.values {
+            try engine.requireNoOtherContainers(using: name, except: containers.map(\.id))
+        }
         try rejectAlreadyImported(Array(volumes.values))
-        lines += plan.notes + (try warnings(about: Array(volumes.values)))
-        try record.begin(containers, volumes: Array(volumes.keys))
+        lines += plan.notes + (try dataLeftInDockerWarnings(about: Array(volumes.values)))
+        try record.recordImportStart(containers, volumes: Array(volumes.keys))
         hasStopped = true
         // Disable the restart policies first, because a container with `restart: always` would start again with the engine and
         // become a second writer.
@@ -250,7 +253,7 @@ struct DockerImport {
     /// Throws if another project has already imported one of these docker volumes, because docker's copy is then outdated.
     private func rejectAlreadyImported(_ volumes: [String]) throws {
         guard !replaces else { return }
-        for other in try DockerNames(paths).volumes where !other.title.hasPrefix(namespace + "/") {
+        for other in try DockerNameIndex(paths).volumes where !other.title.hasPrefix(namespace + "/") {
             guard let name = volumes.first(where: other.names.contains) else { continue }
             throw CommandError(
                 "\(name) is in mesh as \(other.title), and projects can't share a volume; nothing was changed",
@@ -260,10 +263,10 @@ struct DockerImport {
         }
     }
 
-    private func warnings(about volumes: [String]) throws -> [String] {
+    private func dataLeftInDockerWarnings(about volumes: [String]) throws -> [String] {
         let own = Set((containers + oneOffs).map(\.id))
         let shared: [String] = try volumes.sorted().filter {
-            !own.isSuperset(of: try engine.containerIDs(of: $0))
+            !own.isSuperset(of: try engine.containerIDs(mounting: $0))
         }
         .map {
             "warning: other containers use docker's volume \($0), and won't see what this project writes from now on"
@@ -272,12 +275,12 @@ struct DockerImport {
             + containers.flatMap { container in
                 try engine.dataOutsideMounts(of: container).map {
                     "warning: \(container.name) has files in \($0), which isn't a volume, so they stay in docker; to save them: "
-                        + "\(RealDocker.bypass) docker cp \(container.name):\(ShellWord.quoted($0)) DIR"
+                        + "\(RealDockerLocator.bypass) docker cp \(container.name):\(ShellWord.quoted($0)) DIR"
                 }
             }
     }
 
-    mutating func copy(_ plan: DockerImportPlan) throws {
+    mutating func copyVolumesAndRecord(_ plan: DockerImportPlan) throws {
         let imports: [ImportedVolume] = try copyVolumes(plan.volumes)
         try record.recordCopiesComplete(containers, of: project.dockerName, imports: imports)
     }
@@ -287,19 +290,19 @@ struct DockerImport {
         var imports: [ImportedVolume] = []
         for (title, name) in volumes.sorted(by: { $0.key < $1.key }) {
             UserNotices.send("mesh: copying docker's volume \(name)\n")
-            let digest: String = try engine.copy(name, to: ManagedVolume(title, in: paths), paths)
+            let digest: String = try engine.copyFromDocker(name, to: ManagedVolume(title, in: paths), paths)
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
                 ["\(title): copied from docker's volume \(name)"]
                 + (try VolumeRecovery.activateRestoredData(of: title, paths).lines)
         }
         try engine.removeTemporaries()
-        try awaitStatus(with: Set(volumes.keys))
+        try waitUntilHostListsVolumes(Set(volumes.keys))
         return imports
     }
 
     /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
-    private func awaitStatus(with volumes: Set<String>) throws {
+    private func waitUntilHostListsVolumes(_ volumes: Set<String>) throws {
         guard DomainHosts.canJoinDeployments(paths) else { return }
         try VolumeRecovery.waitUntilHostReports(volumes.sorted(), try DomainHosts.connectOrStart(directories))
     }
@@ -313,19 +316,19 @@ struct DockerImport {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
             var executor = PlanExecutor(directories)
-            try executor.run(.change(.stop, WorkloadSelection(workloads)))
+            try executor.planAndExecute(.change(.stop, WorkloadSelection(workloads)))
             try? engine.removeTemporaries()
-            try record.undo(by: engine.docker, among: containers)
+            try record.restoreStoppedContainers(using: engine.docker, existingContainers: containers)
             // Mark the project as ejected, so that mesh passes `docker` commands for it on to docker instead of acting on the
             // stopped services and outdated copies.
             let projects = KnownProjects(paths)
-            var notes: KnownProjects.LocalMetadata = projects.notes(on: namespace)
+            var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: namespace)
             notes.isEjected = true
             try? projects.record(project.identity, notes)
             return "docker's project is running as before"
         } catch {
             return
-                "docker's project stays stopped (\(CommandError(error).what)); run \(RealDocker.compose) up -d "
+                "docker's project stays stopped (\(CommandError(error).what)); run \(RealDockerLocator.compose) up -d "
                 + "to start it"
         }
     }

@@ -22,18 +22,20 @@ struct DockerTagRecord {
     /// Decides whether docker's image should replace mesh's.
     ///
     /// - Parameter json: the output of `docker image inspect`.
-    func verdict(on json: JSON, against own: ImageFacts?) -> ImageFacts.ImportDecision {
+    func importDecision(for json: JSON, comparedTo own: ImageComparisonInfo?)
+        -> ImageComparisonInfo.ImportDecision
+    {
         let words: [String] = (FileBytes.readText(file) ?? "").split(separator: " ").map(String.init)
         let isSame: Bool = words.first == json["Id"].text
         let isChanged: Bool = words.count == 2 && !isSame && Int(words[1]) == own?.named
-        let verdict: ImageFacts.ImportDecision = ImageFacts(docker: json).verdict(
-            against: own, isChanged: isChanged)
+        let verdict: ImageComparisonInfo.ImportDecision = ImageComparisonInfo(docker: json).importDecision(
+            comparedTo: own, isChanged: isChanged)
         return verdict == .take && own != nil && isSame && json["RepoTags"].list.count > 1 ? .warn : verdict
     }
 
     /// Records the image id that docker's tag now refers to. Write errors are ignored, because docker's timestamps are used if
     /// the record is missing.
-    func record(_ id: String, beside own: ImageFacts?) {
+    func recordImageID(_ id: String, meshImage own: ImageComparisonInfo?) {
         let text: String = "\(id) \(own?.named ?? 0)"
         guard FileBytes.readText(file) != text else { return }
         try? PrivateDirectory.make(paths.composeDirectory, in: paths)

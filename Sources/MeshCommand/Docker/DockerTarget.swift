@@ -17,7 +17,7 @@ struct DockerTarget {
         if options["DOCKER_CONTEXT"] ?? "default" != "default" { unsetenv("DOCKER_HOST") }
         for (name, value) in options { setenv(name, value, 1) }
         settings = DockerSettings()
-        endpoint = try settings.endpoint()
+        endpoint = try settings.engineEndpoint()
     }
 
     /// Sets `MESH_HOST` if docker's engine is reached over ssh. Throws for any other kind of remote engine.

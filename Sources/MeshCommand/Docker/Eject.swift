@@ -65,7 +65,7 @@ struct Eject: Command {
         }
         try file.checkProjectNameCollision(in: paths)
         let project = try EjectedProject(file, options.directories.value, isLocal: local)
-        var ejection = Ejection(
+        var ejection = ProjectEjector(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
         let ownFiles: [String] = ContainerLayerData.queryHosts(paths).found.map(\.files).filter {
@@ -73,10 +73,10 @@ struct Eject: Command {
         }.map {
             "\($0.workload) has files in \($0.directory), which isn't a volume, so they stay in mesh; mesh cp copies them"
         }
-        try ejection.carryOut()
+        try ejection.ejectProject()
         if !dryRun {
             DockerImportRecord.delete(file.plan.namespace, paths)
-            try file.record(in: paths, isEjected: true)
+            try file.recordProjectIdentity(in: paths, isEjected: true)
         }
         let notes = project.notes + ejection.notes + ownFiles
         guard !options.json else {
@@ -98,11 +98,11 @@ struct Eject: Command {
     }
 
     /// Returns the `docker compose up` command line that starts the same project in docker.
-    private func dockerUpCommand(_ file: AppliedCompose) -> String {
+    private func dockerUpCommand(_ file: LoadedComposeProject) -> String {
         let named = files + compose.file
         let isFound =
             compose.file.isEmpty && named.count <= 1
-            && ComposeDirectory.composeFile(in: file.plan.project.directory) == file.source
+            && ComposeProjectFiles.composeFile(in: file.plan.project.directory) == file.source
         var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.directory] : []
         if !isFound { words += named.flatMap { ["-f", $0] } }
         if file.isExport, compose.envFile.isEmpty {
@@ -116,18 +116,18 @@ struct Eject: Command {
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
         // Put the variable that bypasses mesh's `docker` link directly before `docker`, so that it also takes effect under sudo.
         let command: String =
-            RealDocker.isComposeLinked && docker.hasSuffix("docker")
+            RealDockerLocator.isComposeLinked && docker.hasSuffix("docker")
                 && docker.dropLast("docker".count).last ?? " " == " "
-            ? docker.dropLast("docker".count) + "\(RealDocker.bypass) docker" : docker
+            ? docker.dropLast("docker".count) + "\(RealDockerLocator.bypass) docker" : docker
         return ([command, "compose"] + words.map(ShellWord.quoted) + ["up", "-d"]).joined(separator: " ")
     }
 }
 
-private struct Ejection {
+private struct ProjectEjector {
     private(set) var steps: [(kind: String, name: String, outcome: OutcomeText)] = []
     private(set) var notes: [String] = []
     @Boxed private var project: EjectedProject
-    private let engine: DockerVolumes
+    private let engine: DockerVolumeCopier
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }
     private let replaces: Bool
@@ -144,7 +144,7 @@ private struct Ejection {
         self.directories = directories
         self.replaces = replaces
         self.isDry = isDry
-        engine = DockerVolumes(docker: docker, project: project.name)
+        engine = DockerVolumeCopier(docker: docker, project: project.name)
     }
 
     private mutating func recordStep(_ kind: String, _ name: String, _ outcome: String) {
@@ -152,13 +152,13 @@ private struct Ejection {
             (kind, name, isDry ? "would be \(outcome)" : OutcomeText(outcome, json: "is " + outcome)))
     }
 
-    mutating func carryOut() throws {
+    mutating func ejectProject() throws {
         let scratch = paths.runtime + "/eject"
-        let lock = isDry ? -1 : try Ejection.lock(scratch)
+        let lock = isDry ? -1 : try ProjectEjector.lockDirectory(scratch)
         defer { if lock >= 0 { close(lock) } }
         var open: [(volume: EjectedVolume, isReplaced: Bool)] = []
         for volume in project.volumes {
-            var state = try engine.state(of: volume)
+            var state = try engine.copyState(of: volume)
             // Treat the copy as outdated while the project is running, because programs write to their volumes when they stop.
             if state == .current, project.isRunning { state = .other }
             guard state != .current else {
@@ -176,7 +176,7 @@ private struct Ejection {
                     "docker already has a volume \(volume.name), whose data may differ from \(volume.title)",
                     fix: "use --replace to keep it under another name and copy mesh's volume in its place")
             }
-            try engine.checkForConflicts(to: volume, isReplaced: state == .other)
+            try engine.checkForConflicts(with: volume, isReplaced: state == .other)
             open.append((volume, state == .other))
         }
         if !isDry { try engine.removeTemporaries() }
@@ -192,18 +192,18 @@ private struct Ejection {
                 recordStep("bind", volume.qualifiedName, "put at \(path)")
             }
             for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
-            if !isDry { try engine.addPlaceholders(for: project.volumes) }
+            if !isDry { try engine.createPlaceholderContainers(for: project.volumes) }
         } catch {
             throw rollBack(after: CommandError(error))
         }
         // Turn the pause into a permanent stop, which also closes the published ports that docker needs.
         for (hosts, names) in project.services where !isDry {
             var executor = PlanExecutor(directories)
-            try executor.run(.change(.stop, WorkloadSelection(names, in: hosts.scope)))
+            try executor.planAndExecute(.change(.stop, WorkloadSelection(names, in: hosts.scope)))
         }
     }
 
-    private static func lock(_ directory: String) throws(CommandError) -> Int32 {
+    private static func lockDirectory(_ directory: String) throws(CommandError) -> Int32 {
         try KeyFiles.makeDirectory(FilePath.directory(of: directory))
         try KeyFiles.makeDirectory(directory)
         let file = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -222,7 +222,7 @@ private struct Ejection {
                     notes.append("mesh has no image \(tag), so docker will pull or build it")
                     continue
                 }
-                try image.load(stored, by: engine.docker, scratch: scratch, paths)
+                try image.loadIntoDocker(stored, using: engine.docker, scratch: scratch, paths)
             }
             recordStep("image", tag, "loaded into docker")
         }
@@ -271,7 +271,7 @@ private struct Ejection {
             recordStep("aside", volume.name, "kept as docker's volume \(other)")
         }
         if !isDry {
-            try engine.copy(volume)
+            try engine.copyToDocker(volume)
             made.append(volume.name)
         }
         recordStep("volume", volume.title, "copied to docker's volume \(volume.name)")
@@ -283,7 +283,7 @@ private struct Ejection {
         var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome.text)" }
         do {
             try engine.removeTemporaries()
-            for name in made { try engine.remove(name) }
+            for name in made { try engine.removeVolume(name) }
         } catch { facts.append("docker may have incomplete volumes") }
         do {
             for pause in pauses.reversed() { try pause.resume() }

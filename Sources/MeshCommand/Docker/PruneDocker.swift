@@ -32,7 +32,8 @@ struct PruneDocker: Command {
         let paths: MeshPaths = options.directories.paths
         let known = KnownProjects(paths)
         let identity: ComposeProjectIdentity = try known.project(
-            for: ProjectChoice(writtenName: try project ?? ManagedNames.project().identity.writtenName)
+            for: ProjectIdentityResolver(
+                writtenName: try project ?? ManagedNames.currentProject().identity.writtenName)
         ).identity
         var record = try DockerImportRecord(of: identity.namespace, paths, locks: true)
         guard let runs = record.runs, !record.isUnfinished else {
@@ -40,7 +41,8 @@ struct PruneDocker: Command {
                 "this host has completed no import of \(identity.name) from docker; nothing was changed",
                 fix: "run this command as the user and on the host that ran mesh apply --from-docker")
         }
-        let engine = DockerVolumes(docker: try DockerClient(docker), project: record.project ?? identity.name)
+        let engine = DockerVolumeCopier(
+            docker: try DockerClient(docker), project: record.project ?? identity.name)
         try engine.removeTemporaries()
         let containers: [ComposeContainer] = try ComposeContainer.all(of: engine.project, engine.docker)
         let mounted: [String] = containers.flatMap(\.mounts).filter(\.isVolume).map(\.source)
@@ -48,8 +50,9 @@ struct PruneDocker: Command {
             try engine.volumes())
         let volumes: [DockerCleanupPlan.Volume] = try names.sorted().map { name in
             DockerCleanupPlan.Volume(
-                name: name, users: try engine.containerIDs(of: name),
-                digest: record.imports.contains { $0.name == name } ? try engine.digest(of: name) : nil)
+                name: name, users: try engine.containerIDs(mounting: name),
+                digest: record.imports.contains { $0.name == name }
+                    ? try engine.contentDigest(ofVolume: name) : nil)
         }
         var ownData: [String: String] = [:]
         for container in containers {
@@ -57,17 +60,19 @@ struct PruneDocker: Command {
         }
         let choice = DockerCleanupPlan(
             containers: containers, volumes: volumes, runs: runs, imports: record.imports,
-            meshVolumes: try known.volumes(), ownData: ownData)
+            meshVolumes: try known.volumeNamesOnAllHosts(), ownData: ownData)
         if !dryRun {
-            try remove(choice, from: engine)
+            try removeContainersAndVolumes(choice, from: engine)
             try record.keepContainerNames(choice.keptContainers.map(\.name))
         }
-        return answer(choice, hasDigests: record.project != nil)
+        return makeOutput(for: choice, hasDigests: record.project != nil)
     }
 
     /// Removes the selected containers and volumes. `--force` isn't used, so that docker rejects a container that has just
     /// started, or a volume that has just come into use.
-    private func remove(_ choice: DockerCleanupPlan, from engine: DockerVolumes) throws(CommandError) {
+    private func removeContainersAndVolumes(_ choice: DockerCleanupPlan, from engine: DockerVolumeCopier)
+        throws(CommandError)
+    {
         for container in choice.removedContainers { try engine.docker.run(["rm", container.id]) }
         for name in choice.removedVolumes { try engine.docker.run(["volume", "rm", name]) }
         guard choice.keptContainers.isEmpty else { return }
@@ -81,8 +86,8 @@ struct PruneDocker: Command {
     /// Formats the command's output.
     ///
     /// - Parameter hasDigests: false if an earlier release made the import, and so recorded no content digests.
-    private func answer(_ choice: DockerCleanupPlan, hasDigests: Bool) -> CommandOutput {
-        func text(_ reason: DockerCleanupPlan.Reason) -> String {
+    private func makeOutput(for choice: DockerCleanupPlan, hasDigests: Bool) -> CommandOutput {
+        func reasonText(_ reason: DockerCleanupPlan.Reason) -> String {
             switch reason {
             case .notImported:
                 hasDigests ? "it was not imported" : "an earlier release didn't record its content"
@@ -98,8 +103,8 @@ struct PruneDocker: Command {
             choice.removedContainers.map { "container \($0.name)" }
             + choice.removedVolumes.map { "volume \($0)" }
         let kept: [(subject: String, reason: String)] =
-            choice.keptContainers.map { ("container \($0.name)", text($0.reason)) }
-            + choice.keptVolumes.map { ("volume \($0.name)", text($0.reason)) }
+            choice.keptContainers.map { ("container \($0.name)", reasonText($0.reason)) }
+            + choice.keptVolumes.map { ("volume \($0.name)", reasonText($0.reason)) }
         let exitCode: Int32 = choice.isComplete && (hasDigests || kept.isEmpty) ? 0 : 1
         guard !options.json else {
             let facts: JSON = .object([
@@ -118,8 +123,8 @@ struct PruneDocker: Command {
         answer.warning =
             kept.map { Table.sanitized("mesh: docker's \($0.subject) was kept, because \($0.reason)") + "\n" }
             .joined()
-            + "mesh: to delete these anyway, use \(RealDocker.bypass) docker rm NAME, and "
-            + "\(RealDocker.bypass) docker volume rm NAME\n"
+            + "mesh: to delete these anyway, use \(RealDockerLocator.bypass) docker rm NAME, and "
+            + "\(RealDockerLocator.bypass) docker volume rm NAME\n"
         return answer
     }
 }

@@ -82,23 +82,23 @@ struct DockerCommandLine {
             return runArguments.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":
             // If the arguments can't be parsed because of an unknown option, treat every operand as a possible container name.
-            let named: [String] = (try? parsed())?.operands ?? operands
+            let named: [String] = (try? parseArguments())?.operands ?? operands
             let names: [String] =
                 verb == "cp"
                 ? named.compactMap { CopyLocation($0).workload }
-                : (try? parsed()) == nil ? named : Array(named.prefix(1))
+                : (try? parseArguments()) == nil ? named : Array(named.prefix(1))
             return names.map(Reference.container)
         case "inspect": return operands.flatMap { [.container($0), .volume($0)] }
         case "volume create", "volume inspect", "volume rm", "volume update":
             return (operands + arguments.compactMap { $0.value(after: "--name=") }).map(Reference.volume)
-        case "ps", "events", "volume ls": return arguments.compactMap(filter)
+        case "ps", "events", "volume ls": return arguments.compactMap(filterReference)
         default:
             return DockerCommandLine.containerVerbs.contains(verb) ? operands.map(Reference.container) : []
         }
     }
 
     /// Parses the arguments of `exec`, `logs` or `cp`, the subcommands that mesh implements.
-    func parsed() throws(CommandError) -> ComposeArguments {
+    func parseArguments() throws(CommandError) -> ComposeArguments {
         let rows: [[ComposeOption]] =
             switch verb {
             case "exec":
@@ -119,7 +119,7 @@ struct DockerCommandLine {
         return try ComposeArguments(arguments, options: rows.flatMap { $0 }, endingAtOperand: verb == "exec")
     }
 
-    private func filter(_ word: String) -> Reference? {
+    private func filterReference(in word: String) -> Reference? {
         let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
         if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
         if let service = text.value(after: "label=com.docker.compose.service=") {
@@ -161,10 +161,10 @@ struct DockerCommandLine {
     private static func references(in option: (name: String, value: String)) -> [Reference] {
         let first = String(option.value.prefix { $0 != ":" })
         switch option.name {
-        case "v", "volume": return option.value.contains(":") ? [volume(at: first)] : []
+        case "v", "volume": return option.value.contains(":") ? [volumeReference(forMountSource: first)] : []
         case "mount":
             return option.value.split(separator: ",").compactMap { field in
-                ["source=", "src="].lazy.compactMap(String(field).value).first.map(volume)
+                ["source=", "src="].lazy.compactMap(String(field).value).first.map(volumeReference)
             }
         case "volumes-from", "link", "name": return [.container(first)]
         case "network", "net", "pid", "ipc":
@@ -174,7 +174,7 @@ struct DockerCommandLine {
     }
 
     /// Returns the volume that a mount source refers to. Scripts may also mount a volume by its path in docker's data directory.
-    private static func volume(at source: String) -> Reference {
+    private static func volumeReference(forMountSource source: String) -> Reference {
         let parts: [Substring] = source.split(separator: "/")
         guard let index = parts.firstIndex(of: "volumes"), index > 0, parts[index - 1] == "docker",
             index + 1 < parts.count

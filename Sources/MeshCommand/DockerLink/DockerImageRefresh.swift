@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 enum DockerImageRefresh {
-    static func prepare(for command: DockerCommandLine, _ paths: MeshPaths) throws {
+    static func refreshImages(for command: DockerCommandLine, _ paths: MeshPaths) throws {
         try loadIfOutdated(command.images, paths)
         for tag in command.removedImages {
             guard let name = try? ImageName(parsing: tag), ImageStore(paths: paths).image(name) != nil else {
@@ -35,14 +35,14 @@ enum DockerImageRefresh {
                 let stored = ImageStore(paths: paths).image(name),
                 let docker = try? DockerClient(unchecked: "docker"), let json = try docker.inspectImage(tag)
             else { continue }
-            let (own, theirs): (ImageFacts, ImageFacts) = (
-                ImageFacts(stored, paths), ImageFacts(docker: json)
+            let (own, theirs): (ImageComparisonInfo, ImageComparisonInfo) = (
+                ImageComparisonInfo(stored, paths), ImageComparisonInfo(docker: json)
             )
             // If docker lacks the image, load it only if it didn't come from a registry, because docker pulls those itself.
             guard
                 json == .null
                     ? stored.index.isEmpty && docker.outputLines(["version"]) != nil
-                    : theirs.content != own.content && theirs.verdict(against: own) == .keep
+                    : theirs.content != own.content && theirs.importDecision(comparedTo: own) == .keep
             else { continue }
             UserNotices.send(
                 Table.sanitized("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
@@ -51,10 +51,10 @@ enum DockerImageRefresh {
             try KeyFiles.makeDirectory(paths.incomingImagesDirectory)
             try KeyFiles.makeDirectory(scratch)
             defer { rmdir(scratch) }
-            try DockerImage(name: name, digest: nil, tags: [name.shortName]).load(
-                stored, by: docker, scratch: scratch, paths)
+            try DockerImageExport(name: name, digest: nil, tags: [name.shortName]).loadIntoDocker(
+                stored, using: docker, scratch: scratch, paths)
             if let id = try docker.inspectImage(name.shortName)?["Id"].text {
-                DockerTagRecord(of: name.shortName, paths).record(id, beside: own)
+                DockerTagRecord(of: name.shortName, paths).recordImageID(id, meshImage: own)
             }
         }
     }

@@ -46,9 +46,9 @@ struct DrillCut: Command {
             let answers = AdminClient.send(
                 [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)
             switch answers[0] {
-            case .success(let answer) where answer.isOK: drill.add(answer.json ?? .null)
-            case .success(let answer): throw failure(instance, answer.text)
-            case .failure(let why): throw failure(instance, "its sidecar " + why.description)
+            case .success(let answer) where answer.isOK: drill.addInstanceResult(answer.json ?? .null)
+            case .success(let answer): throw drillError(instance, answer.text)
+            case .failure(let why): throw drillError(instance, "its sidecar " + why.description)
             }
         }
         guard let figures = DrillStatistics(drill.samples) else {
@@ -65,7 +65,7 @@ struct DrillCut: Command {
     /// few rounds.
     private static let timeout = 120_000
 
-    private func failure(_ instance: Instance, _ what: String) -> CommandError {
+    private func drillError(_ instance: Instance, _ what: String) -> CommandError {
         CommandError(
             "the drill on \(instance.workload) (\(instance.label)) failed: \(what)",
             fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
@@ -84,7 +84,7 @@ struct DrillReport {
 
     init(workload: String) { self.workload = workload }
 
-    mutating func add(_ told: JSON) {
+    mutating func addInstanceResult(_ told: JSON) {
         instances += 1
         samples += told["samples_ns"].list.compactMap { $0.integer.flatMap { UInt64(exactly: $0) } }
         lastByte = max(lastByte, told["last_byte_max_ns"].integer ?? 0)
@@ -94,7 +94,7 @@ struct DrillReport {
 
     var isClean: Bool { bytesAfterCut == 0 }
 
-    private static func milliseconds(_ nanoseconds: UInt64) -> String {
+    private static func millisecondsText(_ nanoseconds: UInt64) -> String {
         HumanReadable.milliseconds(microseconds: Int(nanoseconds / 1000))
     }
 
@@ -104,9 +104,9 @@ struct DrillReport {
             ? "no bytes moved at either end after a cut"
             : "\(bytesAfterCut) BYTES MOVED after a cut"
         return Table.sanitized(
-            "\(workload): revoked \(figures.samples) test connections; time to cut: p50 \(DrillReport.milliseconds(figures.p50)) ms, "
-                + "p99 \(DrillReport.milliseconds(figures.p99)) ms, "
-                + "max \(DrillReport.milliseconds(figures.maximum)) ms; \(verdict); "
+            "\(workload): revoked \(figures.samples) test connections; time to cut: p50 \(DrillReport.millisecondsText(figures.p50)) ms, "
+                + "p99 \(DrillReport.millisecondsText(figures.p99)) ms, "
+                + "max \(DrillReport.millisecondsText(figures.maximum)) ms; \(verdict); "
                 + "\(flows) other flows were open during the drill") + "\n"
     }
 
@@ -114,10 +114,10 @@ struct DrillReport {
     func json(_ figures: DrillStatistics) -> JSON {
         .object([
             "samples": .number(figures.samples),
-            "p50_ms": .number(DrillReport.milliseconds(figures.p50)),
-            "p99_ms": .number(DrillReport.milliseconds(figures.p99)),
-            "max_ms": .number(DrillReport.milliseconds(figures.maximum)),
-            "last_byte_max_ms": .number(DrillReport.milliseconds(UInt64(max(0, lastByte)))),
+            "p50_ms": .number(DrillReport.millisecondsText(figures.p50)),
+            "p99_ms": .number(DrillReport.millisecondsText(figures.p99)),
+            "max_ms": .number(DrillReport.millisecondsText(figures.maximum)),
+            "last_byte_max_ms": .number(DrillReport.millisecondsText(UInt64(max(0, lastByte)))),
             "bytes_after_cut": .number(bytesAfterCut), "instances": .number(instances),
             "flows_open": .number(flows), "workload": .text(workload),
         ])

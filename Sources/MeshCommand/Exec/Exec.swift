@@ -70,7 +70,7 @@ struct Exec: ParsableCommand {
 
     /// Returns an `PeekedStandardInput`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or `-d`, and
     /// for a request from another host, whose input the agent passes with `-i`.
-    func inputOffer() -> PeekedStandardInput? {
+    func makeOnDemandInput() -> PeekedStandardInput? {
         interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : PeekedStandardInput()
     }
 
@@ -92,8 +92,8 @@ struct Exec: ParsableCommand {
 
     func run() throws {
         let name: String = workload + (index.flatMap { $0 > 0 ? ".\($0)" : nil } ?? "")
-        let inner = program == nil ? ProgramArgument.find(name, in: directories.paths) : nil
-        var order: ProgramExecRequest = Exec.orderFromAgent() ?? orderFromArguments()
+        let inner = program == nil ? ProgramArgument.resolveProgram(name, in: directories.paths) : nil
+        var order: ProgramExecRequest = Exec.execRequestFromAgent() ?? execRequestFromArguments()
         order.program = order.program ?? inner?.program
         do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
             throw CommandError(
@@ -102,7 +102,7 @@ struct Exec: ParsableCommand {
         }
     }
 
-    private func orderFromArguments() -> ProgramExecRequest {
+    private func execRequestFromArguments() -> ProgramExecRequest {
         var order = ProgramExecRequest(words: rawCommand)
         (order.hasTerminal, order.program, order.user, order.isDetached) = (tty, program, user, detach)
         order.directory = workdir.map { Array($0.utf8) }
@@ -119,15 +119,16 @@ struct Exec: ParsableCommand {
     }
 
     private func run(_ order: ProgramExecRequest, in name: String) throws -> Never {
-        let (offer, paths): (PeekedStandardInput?, MeshPaths) = (inputOffer(), directories.paths)
+        let (offer, paths): (PeekedStandardInput?, MeshPaths) = (makeOnDemandInput(), directories.paths)
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
             throw CommandError("standard input is not a terminal", fix: "use -i without -t")
         }
-        if order.transfer?.action == .unpack { noteReplicas(of: name) }
-        var target: ProgramTarget? = try ProgramTarget(toEnter: name, hosts, paths)
-        if target == nil, let transfer = order.transfer, let files = try StoppedInstanceFiles(of: name, paths)
+        if order.transfer?.action == .unpack { noteIfReplicated(name) }
+        var target: RemoteProgramTarget? = try RemoteProgramTarget(toEnter: name, hosts, paths)
+        if target == nil, let transfer = order.transfer,
+            let files = try StoppedInstanceFileCopier(of: name, paths)
         {
-            target = hosts.local ? nil : try files.otherHost()
+            target = hosts.local ? nil : try files.remoteTargetWithFiles()
             if target == nil { try files.perform(transfer) }
         }
         if let target {
@@ -136,16 +137,16 @@ struct Exec: ParsableCommand {
                     "\(name) runs on \(target.host), whose earlier release does not support -u or -d",
                     fix: "see mesh upgrade")
             }
-            noteOtherProject(of: target.workload)
+            noteIfInOtherProject(target.workload)
             try RemoteProgram.run(.exec, order, isInteractive: interactive, offer: offer, at: target, paths)
         }
         let socket = try LauncherCommandSocket(of: name, in: paths)
-        noteOtherProject(of: socket.workload)
+        noteIfInOtherProject(socket.workload)
         var program = try ExecSession(order, isInteractive: interactive, offer: offer, at: socket)
         ExecSession.exitLikeProgram(try program.run())
     }
 
-    private func noteReplicas(of name: String) {
+    private func noteIfReplicated(_ name: String) {
         guard InstanceName(name).number == nil, !hosts.local, let whole = try? WorkloadName(argument: name),
             let count = StoredOrders.spec(of: whole, in: directories.paths)?.placement.count,
             count != .number(1)
@@ -155,15 +156,16 @@ struct Exec: ParsableCommand {
     }
 
     /// Prints a note if the user's unqualified name resolved to a workload outside the current directory's project.
-    private func noteOtherProject(of found: String) {
+    private func noteIfInOtherProject(_ found: String) {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
-            let project = try? ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
+            let project = try? CurrentProjectNames(directories.paths),
+            !found.hasPrefix(project.namespace + "/")
         else { return }
         UserNotices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")
     }
 
     /// Returns the exec request that this host's agent has received from another host and passed to this process, if any.
-    private static func orderFromAgent() -> ProgramExecRequest? {
+    private static func execRequestFromAgent() -> ProgramExecRequest? {
         guard let file = getenv(ExecSession.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
         else { return nil }

@@ -8,7 +8,7 @@ import Workloads
 enum ProgramArgument {
     /// Returns the workload and the program that `NAME` or `NAMESPACE/NAME` refers to. Returns nil if a workload has that name,
     /// or if no program or several programs have it.
-    static func find(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
+    static func resolveProgram(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
             !Instance.directories(in: paths).contains(where: {
                 Instance(directory: $0, status: .failure(.gone), paths: paths).matchesName(text)

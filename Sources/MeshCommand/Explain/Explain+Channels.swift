@@ -14,7 +14,7 @@ extension Explain {
     /// - Parameters:
     ///   - subscriber: nil for every local workload that subscribes to other workloads' channels.
     ///   - instances: all instances running on this host.
-    func answer(
+    func explainChannel(
         _ channel: String, from publisher: WorkloadName, _ own: Ends, to subscriber: WorkloadName?,
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) throws(CommandError) -> CommandOutput {
@@ -35,17 +35,18 @@ extension Explain {
         let all = ends.sorted { $0.key < $1.key }.map { name, theirs in
             var explanation = Explanation(
                 from: publisher, own.known, channel: channel, to: name, theirs.known, at: Explain.now)
-            explanation.add(silent: (own.known.isEmpty ? [] : own.silent) + theirs.silent)
+            explanation.addUnresponsiveInstances((own.known.isEmpty ? [] : own.silent) + theirs.silent)
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.add(policy, from: publisher, to: name, channel: channel)
+                explanation.addPolicyNote(policy, from: publisher, to: name, channel: channel)
             }
             return explanation
         }
         // Use the most permissive exit code, because the question is whether any subscriber may receive the message.
-        let exitCode = all.map(\.exitCode).min { Explain.rank($0) < Explain.rank($1) } ?? 1
+        let exitCode =
+            all.map(\.exitCode).min { Explain.restrictivenessRank($0) < Explain.restrictivenessRank($1) } ?? 1
         let json = all.count == 1 ? all[0].json : .object(["explanations": .list(all.map(\.json))])
         return CommandOutput(text: options.json ? "\(json)\n" : all.map(\.text).joined(), exitCode: exitCode)
     }
 
-    private static func rank(_ exitCode: Int32) -> Int { [0: 0, 1: 1][exitCode] ?? 2 }
+    private static func restrictivenessRank(_ exitCode: Int32) -> Int { [0: 0, 1: 1][exitCode] ?? 2 }
 }

@@ -21,7 +21,7 @@ extension Explain {
         for own in ends.known {
             for (index, publication) in own.end.configuration.publish.enumerated()
             where own.end.configuration.forwards(publication, to: callee, port) {
-                explanation.add(entry: index, of: own, at: Explain.now)
+                explanation.addPublishedPortDecision(portIndex: index, of: own, at: Explain.now)
             }
         }
         let sites: [Site] =
@@ -33,8 +33,8 @@ extension Explain {
                 guard
                     let index = own.end.configuration.publish.firstIndex(where: { $0.port == site.ports[0] })
                 else { continue }
-                explanation.add(
-                    site, entry: index, of: own, to: callee, knownAs: theirs, port,
+                explanation.addSiteDecision(
+                    site, portIndex: index, of: own, to: callee, knownAs: theirs, port,
                     at: Explain.now)
             }
         }
@@ -47,13 +47,13 @@ extension Explain {
                 of: [theirs], for: openers.map { PolicySubject($0 == callee ? clients : $0) },
                 isOutside: true, at: port)
         } else if request != nil, explanation.unknown.isEmpty {
-            explanation.add(silent: ["\(callee)"])
+            explanation.addUnresponsiveInstances(["\(callee)"])
         }
         if explanation.findings.isEmpty {
             explanation.add(notes: ["no port of this host forwards to \(callee):\(port)"])
         }
         if explanation.verdict == .unknown, let policy {
-            explanation.add(policy, from: clients, to: callee, port)
+            explanation.addPolicyNote(policy, from: clients, to: callee, port)
         }
         return explanation
     }

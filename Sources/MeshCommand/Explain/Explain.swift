@@ -54,23 +54,25 @@ struct Explain: Command {
         let policy = try StoredPolicies.compiledPolicy(options.directories.paths)
         var others = RemoteParticipantLookup(hosts, options.directories.paths, policy)
         var own = Explain.decisionInputs(callers, policy)
-        if callers.isEmpty { own.known = try others.callers(from) }
+        if callers.isEmpty { own.known = try others.runningOrExitedCallers(named: from) }
         var guests: [GuestInstance] = GuestInstance.instances(matching: from, in: options.directories.paths)
         let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
-        let caller = try Explain.name(from, found.isEmpty ? guests.map(\.workload.description) : found)
+        let caller = try Explain.resolveWorkloadName(
+            from, matches: found.isEmpty ? guests.map(\.workload.description) : found)
         let destination = try ExplainDestination(
             parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
         let request: ExplainedRequest? = try parsedRequest(to: destination)
         var explanation: Explanation
         switch destination {
         case .channel(let channel, let subscriber):
-            return try answer(channel, from: caller, own, to: subscriber, all, policy)
+            return try explainChannel(channel, from: caller, own, to: subscriber, all, policy)
         case .outside(let host, let port):
             explanation = Explanation(
-                from: caller, own.known, outside: host, port: port, at: Explain.scope(of: host))
+                from: caller, own.known, outside: host, port: port, at: Explain.addressScope(of: host))
             if let configuration = own.known.first?.end.configuration {
                 explanation.add(
-                    notes: EgressNotes.missingEntries(configuration, only: host).map(\.error.description))
+                    notes: EgressEntryChecks.missingEntries(configuration, only: host).map(
+                        \.error.description))
             }
         case .workload(let callee, let port) where caller == .outsideClients:
             explanation = try Explain.explainOutsideAccess(
@@ -81,20 +83,20 @@ struct Explain: Command {
         case .workload(let callee, let port):
             var theirs = Explain.decisionInputs(all.filter { $0.workload == callee.description }, policy)
             if theirs.known.isEmpty { theirs.known = try others.runningInstances(callee.description) }
-            own.known = own.known.map { $0.assumingRestart(beside: theirs.known.first) }
+            own.known = own.known.map { $0.withPolicyState(of: theirs.known.first) }
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
             guests += GuestInstance.instances(matching: callee.description, in: options.directories.paths)
             explanation.addRequestRules(
                 of: theirs.known, for: [own.known.first?.end.subject ?? PolicySubject(caller)], at: port)
-            if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
+            if !theirs.known.isEmpty { explanation.addUnresponsiveInstances(theirs.silent) }
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.add(policy, from: caller, to: callee, port)
+                explanation.addPolicyNote(policy, from: caller, to: callee, port)
             }
         }
         explanation.guests = guests
-        if !own.known.isEmpty { explanation.add(silent: own.silent) }
+        if !own.known.isEmpty { explanation.addUnresponsiveInstances(own.silent) }
         return CommandOutput(
             text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
             warning: others.warning)
@@ -110,7 +112,9 @@ struct Explain: Command {
     }
 
     /// Resolves `text` to a workload name: that of the matching instances in `found`, or else `text` itself.
-    private static func name(_ text: String, _ found: [String]) throws(CommandError) -> WorkloadName {
+    private static func resolveWorkloadName(_ text: String, matches found: [String]) throws(CommandError)
+        -> WorkloadName
+    {
         let names = Set(found).sorted()
         guard names.count <= 1 else {
             throw CommandError(
@@ -132,7 +136,7 @@ struct Explain: Command {
 
     /// Classifies an address as this host's, on a local link, or remote. The user-space stack does the same kernel lookup, which
     /// sends no packets. A name or an IPv6 address counts as remote.
-    private static func scope(of host: String) -> AddressScope {
+    private static func addressScope(of host: String) -> AddressScope {
         guard let address = IPv4Address(host) else { return .elsewhere }
         return switch mesh_address_place(address.number.bigEndian) {
         case Int32(MESH_PLACE_ELSEWHERE): .elsewhere

@@ -39,15 +39,15 @@ struct ExplainedRequest: CustomStringConvertible {
 extension HTTPRequestPermissions {
     /// A description of each list of request rules that restricts the caller.
     var notes: [String] {
-        func list(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
+        func rulesText(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
         var notes: [String] = [outsideRules, rules].compactMap {
-            $0.map { "only these requests are allowed: \(list($0))" }
+            $0.map { "only these requests are allowed: \(rulesText($0))" }
         }
         for restriction in restrictions where restriction.isEnforced {
             if let allowed = restriction.allowed {
-                notes.append("the policy allows only these requests: \(list(allowed.requests))")
+                notes.append("the policy allows only these requests: \(rulesText(allowed.requests))")
             }
-            notes += restriction.denied.map { "\($0.name) denies these requests: \(list($0.requests))" }
+            notes += restriction.denied.map { "\($0.name) denies these requests: \(rulesText($0.requests))" }
         }
         return notes
     }

@@ -69,7 +69,7 @@ struct Explanation {
         destination = .workload(callee, port)
     }
 
-    mutating func add(entry index: Int, of own: FlowParticipant, at now: Now) {
+    mutating func addPublishedPortDecision(portIndex index: Int, of own: FlowParticipant, at now: Now) {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
@@ -78,8 +78,8 @@ struct Explanation {
 
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
     /// allowed to call the workload.
-    mutating func add(
-        _ site: Site, entry index: Int, of own: FlowParticipant, to callee: WorkloadName,
+    mutating func addSiteDecision(
+        _ site: Site, portIndex index: Int, of own: FlowParticipant, to callee: WorkloadName,
         knownAs theirs: FlowParticipant?, _ port: ServicePort, at now: Now
     ) {
         let entry: Decision = DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)
@@ -189,10 +189,10 @@ struct Explanation {
     mutating func add(notes: [String]) { self.notes += notes }
 
     /// Adds running instances that didn't answer.
-    mutating func add(silent: [String]) { unknown += silent }
+    mutating func addUnresponsiveInstances(_ silent: [String]) { unknown += silent }
 
     /// Adds a note with the policy's verdict based on workload names alone, for use when one end can't be queried.
-    mutating func add(
+    mutating func addPolicyNote(
         _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil
     ) {

@@ -21,14 +21,14 @@ struct RemoteParticipantLookup {
     }
 
     mutating func runningInstances(_ name: String) throws -> [FlowParticipant] {
-        ends(in: try reports(about: name))
+        participants(in: try reports(about: name))
     }
 
     /// Returns the running callers with this name. If there are none, returns a participant with the last config of each exited
     /// workload of this name.
-    mutating func callers(_ name: String) throws -> [FlowParticipant] {
+    mutating func runningOrExitedCallers(named name: String) throws -> [FlowParticipant] {
         let reports = try reports(about: name)
-        let running = ends(in: reports)
+        let running = participants(in: reports)
         guard running.isEmpty else { return running }
         var seen: Set<WorkloadName> = []
         return reports.flatMap { $0["ended"].list }
@@ -52,7 +52,7 @@ struct RemoteParticipantLookup {
             \.report)
     }
 
-    private func ends(in reports: [JSON]) -> [FlowParticipant] {
+    private func participants(in reports: [JSON]) -> [FlowParticipant] {
         reports.flatMap { $0["ends"].list }.compactMap { FlowParticipant(told: $0, policy) }
     }
 }
@@ -65,14 +65,14 @@ extension FlowParticipant {
         guard
             let end = DecisionPreview.SidecarInputs(
                 configuration: told["config"], status: told["status"],
-                subject: PolicySubjects.subject(told["leaf"]), policy: policy)
+                subject: PolicySubjects.subject(fromLeafCertificate: told["leaf"]), policy: policy)
         else { return nil }
         self.init(instance: told["instance"].text ?? "", end: end)
     }
 
     /// For a caller that has exited, returns a copy with the callee's policy state, so that it is evaluated as if it were started
     /// again.
-    func assumingRestart(beside callee: FlowParticipant?) -> FlowParticipant {
+    func withPolicyState(of callee: FlowParticipant?) -> FlowParticipant {
         guard instance == FlowParticipant.ended, let callee else { return self }
         var caller = self
         (caller.end.standing, caller.end.policy) = (callee.end.standing, callee.end.policy)

@@ -40,7 +40,7 @@ struct Flows: Command {
 
     func run() throws {
         guard watch else { return try makeOutput().emit() }
-        var view = try self.view()
+        var view = try self.makeDomainView()
         var own = FlowWatch(paths: view.paths, workload: workload)
         let query = HostQuery(kind: .watch, name: workload)
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
@@ -65,7 +65,7 @@ struct Flows: Command {
         }
     }
 
-    private func view() throws -> DomainQuerySession {
+    private func makeDomainView() throws -> DomainQuerySession {
         let paths = options.directories.paths
         return try DomainQuerySession(hosts.value, paths, about: workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
@@ -73,7 +73,7 @@ struct Flows: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var view = try view()
+        var view = try makeDomainView()
         let reports = try view.gatherReports(
             HostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
@@ -88,12 +88,12 @@ struct Flows: Command {
         }
         return view.addingHostWarnings(
             CommandOutput(
-                text: text(ended ? FlowRecordJSON.newestRecords(last, of: flows) : flows),
+                text: formattedFlows(ended ? FlowRecordJSON.newestRecords(last, of: flows) : flows),
                 exitCode: silent.isEmpty ? 0 : 1,
                 warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))
     }
 
-    private func text(_ records: [JSON]) -> String {
+    private func formattedFlows(_ records: [JSON]) -> String {
         if options.json { return "\(JSON.object(["flows": .list(records)]))\n" }
         guard !records.isEmpty else { return ended ? "No ended flows recorded.\n" : "No open flows.\n" }
         let flows = records.map(FlowRecordJSON.init)

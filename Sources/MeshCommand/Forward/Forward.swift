@@ -61,7 +61,7 @@ struct Forward: ParsableCommand {
         do throws(CommandError) {
             try launch.waitUntilReady()
             standing = try ForwardStatus(own, launcher: launch.process, in: paths)
-            try standing.check(wanted)
+            try standing.requireReachable(wanted)
             for port in opened { try launch.sendListener(port) }
         } catch {
             launch.stop()
@@ -70,7 +70,7 @@ struct Forward: ParsableCommand {
         let signals = InterceptedSignals.makeSignalDescriptor([SIGINT, SIGTERM, SIGHUP])
         do {
             try StandardOutput.write(
-                Array(opened.indices.map { line(opened[$0], at: $0, own) }.joined().utf8))
+                Array(opened.indices.map { forwardingMessage(opened[$0], at: $0, own) }.joined().utf8))
         } catch {
             launch.stop()
             throw error
@@ -80,7 +80,9 @@ struct Forward: ParsableCommand {
         Forward.terminate(by: signal)
     }
 
-    private func line(_ port: ForwardedPortListener, at index: Int, _ own: WorkloadName) -> String {
+    private func forwardingMessage(_ port: ForwardedPortListener, at index: Int, _ own: WorkloadName)
+        -> String
+    {
         let forwarded = port.forwarded
         let parts: [Substring] = shown.indices.contains(index) ? shown[index].split(separator: " ") : []
         let address: String = parts.first.map(String.init) ?? forwarded.address.description
@@ -100,7 +102,7 @@ struct Forward: ParsableCommand {
     /// Returns the workload name derived from the current user's name.
     static func defaultIdentity() throws(CommandError) -> WorkloadName {
         let name = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_name) } ?? "user-\(geteuid())"
-        let label = Forward.label(name)
+        let label = Forward.dnsLabel(fromUserName: name)
         guard let workload = try? WorkloadName(namespace: "default", name: label) else {
             throw CommandError(
                 "the user name \(name) is not a valid workload name", fix: "choose a name with --as NAME",
@@ -110,7 +112,7 @@ struct Forward: ParsableCommand {
     }
 
     /// Converts a user name to a DNS label, such as `Jo.Doe` to `jo-doe`.
-    static func label(_ name: String) -> String {
+    static func dnsLabel(fromUserName name: String) -> String {
         let parts = name.lowercased().split { !$0.isASCII || !$0.isLetter && !$0.isNumber }
         return parts.joined(separator: "-")
     }

@@ -32,7 +32,7 @@ struct ForwardStatus {
     }
 
     /// Throws if one of the ports can't be reached now. No flow is opened for the check.
-    func check(_ ports: [ForwardedPort]) throws(CommandError) {
+    func requireReachable(_ ports: [ForwardedPort]) throws(CommandError) {
         if let reason = unreachableError(ports) { throw reason }
     }
 
@@ -44,7 +44,7 @@ struct ForwardStatus {
             timeout: ForwardStatus.timeout)
         for (port, answer) in zip(ports, answers) {
             guard case .success(let answer) = answer, answer.isOK, let told = answer.json else { continue }
-            if let failure = failure(port, told) { return failure }
+            if let failure = pingError(for: port, response: told) { return failure }
         }
         return nil
     }
@@ -55,7 +55,7 @@ struct ForwardStatus {
     /// Returns the error that a ping result indicates for `port`, if any.
     ///
     /// - Parameter told: the sidecar's response to a ping of the port's workload.
-    func failure(_ port: ForwardedPort, _ told: JSON) -> CommandError? {
+    func pingError(for port: ForwardedPort, response told: JSON) -> CommandError? {
         let target = port.targetText(relativeTo: own.namespace)
         guard told["session"] != .null else {
             guard told["announced_at"].list.isEmpty else {
@@ -64,7 +64,7 @@ struct ForwardStatus {
                         + "\(told["problem"].text ?? told["state"].text ?? "no answer")",
                     fix: "see mesh ping \(port.callee) for the cause")
             }
-            let known = KnownNames(paths, (try? Instance.all(in: paths)) ?? [])
+            let known = KnownWorkloadNames(paths, (try? Instance.all(in: paths)) ?? [])
             let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
                 "\(port.callee.name) isn't running",

@@ -23,7 +23,7 @@ struct GuestCertificateClient {
     ///
     /// - Parameter others: the addresses to try after the token's.
     /// - Returns: the grant, with the newest trust bundle that the guest can verify, and the address that issued it.
-    func run(orAt others: [JoinToken.Address]) throws(CommandError) -> (
+    func requestCertificate(fallbackAddresses others: [JoinToken.Address]) throws(CommandError) -> (
         grant: TrustGrant, address: JoinToken.Address
     ) {
         let secret: InvitationSecret = token.code.secret
@@ -51,7 +51,7 @@ struct GuestCertificateClient {
                 refusal = refusal ?? error
             }
         }
-        throw refusal ?? dialler.failure(isForGuests: true)
+        throw refusal ?? dialler.connectionError(isForGuests: true)
     }
 
     private func verifiedGrant(in answer: GuestAnswer, from address: JoinToken.Address) throws(CommandError)

@@ -14,7 +14,7 @@ struct GuestInvitation {
     let paths: MeshPaths
     let isJSON: Bool
 
-    func issue(
+    func issueToken(
         _ secret: InvitationSecret, _ bundle: TrustBundle, at own: [JoinToken.Address], addsOtherHosts: Bool,
         _ node: RunningNodeClient
     ) throws(CommandError) -> CommandOutput {
@@ -27,8 +27,8 @@ struct GuestInvitation {
         let token = GuestToken(
             secret, bundle: bundle, addresses: Array(addresses.prefix(Limits.guestAddressesMaximum)))
         try node.registerInvitation(.inviteGuests(secret, addresses: token.addresses))
-        try awaitSharing(of: token.id)
-        var answer: CommandOutput = answer(token, domain: bundle.trustDomain)
+        try waitUntilTokenIsShared(token.id)
+        var answer: CommandOutput = makeOutput(for: token, domain: bundle.trustDomain)
         let unaware: [KnownHost] = others.filter { isManager($0) && !($0.isHere && $0.sharesGuestTokens) }
         if !unaware.isEmpty {
             answer.warning +=
@@ -49,7 +49,7 @@ struct GuestInvitation {
 
     /// Waits until the node has saved the token. That implies that the token is shared, because the node offers it to its
     /// neighbours before saving it.
-    private func awaitSharing(of id: [UInt8]) throws(CommandError) {
+    private func waitUntilTokenIsShared(_ id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try !GuestTokenStore.savedTokens(paths).contains(where: { $0.terms.id == id }) {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
@@ -63,7 +63,7 @@ struct GuestInvitation {
         }
     }
 
-    private func answer(_ token: GuestToken, domain: String) -> CommandOutput {
+    private func makeOutput(for token: GuestToken, domain: String) -> CommandOutput {
         let end = WallTime.rfc3339(seconds: WallTime.currentSeconds() + Int(life.milliseconds / 1000))
         let addresses: [String] = token.addresses.map(\.description)
         if isJSON {

@@ -27,7 +27,7 @@ struct GuestJoin {
     }
 
     /// Joins, or renews the certificate if necessary. Returns the guest's certificate, and whether it is new.
-    func run() throws(CommandError) -> (issuer: Certificate, isNew: Bool) {
+    func joinOrRenew() throws(CommandError) -> (issuer: Certificate, isNew: Bool) {
         try KeyFiles.makeDirectory(paths.state)
         // Take a lock, because several launchers may share the state directory and must end up with the same key.
         let lockFile: String = paths.state + "/join.lock"
@@ -80,7 +80,8 @@ struct GuestJoin {
         let call = GuestCertificateClient(
             token: token, key: SigningKeyPair(seed: secret), name: current?.issuer?.hostName ?? name,
             workloads: workloads, bundle: current?.bundle, revoked: revoked)
-        let (grant, address) = try call.run(orAt: current.map { knownAddresses($0.bundle.roster) } ?? [])
+        let (grant, address) = try call.requestCertificate(
+            fallbackAddresses: current.map { knownAddresses($0.bundle.roster) } ?? [])
         var seeds: [String] = [address.description]
         for address in tokens.flatMap(\.addresses).map(\.description) where !seeds.contains(address) {
             seeds.append(address)
@@ -90,7 +91,7 @@ struct GuestJoin {
             paths.guestNodeFile,
             NodeConfiguration(seeds: Array(seeds.prefix(Limits.nodeSeedsMaximum)), relay: ["off"]).encoded())
         guard let current else {
-            try DomainChange.write(grant, secret, paths)
+            try TrustDomainSwitch.installGrant(grant, issuerKey: secret, paths)
             return grant.issuer
         }
         // Write the trust bundle first, because a running issuer needs the root of its new certificate.
@@ -98,7 +99,7 @@ struct GuestJoin {
             try KeyFiles.replace(paths.trustBundleFile, grant.bundle.encoded)
         }
         try KeyFiles.replace(paths.issuerCertificateFile, grant.issuer.encoded)
-        notifyProcesses()
+        notifyOfNewCertificate()
         return grant.issuer
     }
 
@@ -121,7 +122,7 @@ struct GuestJoin {
     }
 
     /// Makes a running node and its sidecars use the new certificate now. Otherwise they do so at their next renewal.
-    private func notifyProcesses() {
+    private func notifyOfNewCertificate() {
         for message in [ClientMessage.status, .reload] { _ = try? NodeQuery.request(message, paths) { $0 } }
         _ = AdminClient.send(((try? Instance.all(in: paths)) ?? []).map { ($0.socket, .post("/renew")) })
     }

@@ -26,7 +26,9 @@ struct GuestToken: Equatable {
             ? comment.dropFirst(Self.marker.count).prefix { !$0.isWhitespace && !"#\"'".contains($0) } : ""
         furtherAddresses = try list.split(separator: ",").prefix(Limits.guestAddressesMaximum).map {
             (text) throws(CommandError) in
-            guard let address = try? HostEndpoints.parse(String(text), port: JoinToken.Address.usualPort)
+            guard
+                let address = try? HostEndpoints.parseAddress(
+                    String(text), defaultPort: JoinToken.Address.usualPort)
             else {
                 throw CommandError(
                     "the token has an invalid address after \(Self.marker)", fix: "copy the whole token")

@@ -88,11 +88,11 @@ struct GuestTokenChecks {
             return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
         }
         guard review.state(of: token) == .active else { return nil }
-        return checkRedundancy(of: token, subject, entrances: review.joinableHosts(of: token), fix: fix)
+        return checkRedundancy(of: token, subject, joinableHosts: review.joinableHosts(of: token), fix: fix)
     }
 
     private func checkRedundancy(
-        of token: SharedGuestToken, _ subject: String, entrances: [KnownHost], fix: String
+        of token: SharedGuestToken, _ subject: String, joinableHosts entrances: [KnownHost], fix: String
     )
         -> Finding
     {

@@ -34,7 +34,7 @@ enum GuestTokenFile {
                         "\(path):\(index + 1): the token is mistyped in group \(group)", fix: fix)
                 default:
                     throw CommandError(
-                        "\(path):\(index + 1): \(JoinTokenInput.failure(error).what)", fix: fix)
+                        "\(path):\(index + 1): \(JoinTokenInput.commandError(for: error).what)", fix: fix)
                 }
             }
             do throws(CommandError) { tokens.append(try GuestToken(code, line: line)) } catch {

@@ -9,7 +9,9 @@ import Workloads
 
 enum HostEndpoints {
     /// Parses an IP address or a host name, with an optional port that defaults to `usual`.
-    static func parse(_ text: String, port usual: UInt16) throws(CommandError) -> JoinToken.Address {
+    static func parseAddress(_ text: String, defaultPort usual: UInt16) throws(CommandError)
+        -> JoinToken.Address
+    {
         var text = text
         let isBare = NetworkAddressSyntax.isAddress(text) || !text.contains(":")
         if isBare { text = text.contains(":") ? "[\(text)]:\(usual)" : "\(text):\(usual)" }

@@ -75,7 +75,7 @@ struct HostRemoval {
         managers = try DomainManagers(paths) ?? managers
     }
 
-    private var hasPolicyKey: Bool { (try? PolicyKey.installed(paths)) != nil }
+    private var hasPolicyKey: Bool { (try? PolicyKey.loadInstalled(paths)) != nil }
     private var isRemovingManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
     /// The managers that a takeover has to wait for, each with the remaining time. The removed host is excluded if this host has
@@ -160,7 +160,7 @@ struct HostRemoval {
     private var remainingHostKeys: Set<[UInt8]> {
         let own = [
             (try? OperatorKey.loadOrCreate(paths))?.certificate,
-            (try? PolicyKey.installed(paths))?.certificate,
+            (try? PolicyKey.loadInstalled(paths))?.certificate,
         ]
         return Set(
             remainingHosts.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
@@ -170,7 +170,7 @@ struct HostRemoval {
     var ambiguousKeys: [[UInt8]] { host.keyIDs.filter(remainingHostKeys.contains) }
 
     /// Returns the key ids that the policy must revoke.
-    func revokedKeys() throws(CommandError) -> [[UInt8]] {
+    func keyIDsToRevoke() throws(CommandError) -> [[UInt8]] {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
         // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
@@ -196,7 +196,7 @@ struct HostRemoval {
         // eventually forgets those roots.
         let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isRootActive($0) && !roots.contains($0) } ?? false
-        return try SignatureRenewal.signAgain(paths) { certificate in
+        return try SignatureRenewal.signOrdersAgain(paths) { certificate in
             certificate.revocableKeyIDs.contains(where: revoked.contains)
                 || roots.contains(certificate.issuerKeyID)
                     && !stayingKeys.contains(certificate.signingKey.keyID)

@@ -64,30 +64,31 @@ struct HostsAdd: Command {
         var release = try ReleaseArchive(package: package, scratch: scratch)
         var added: [JSON] = []
         for host in hosts {
-            let machine = NewMachine(host, sharing: scratch + "/ssh", isQuiet: options.json)
+            let machine = RemoteHostInstaller(host, sharing: scratch + "/ssh", isQuiet: options.json)
             defer { machine.closeConnection() }
             try machine.install(&release)
             let joined: String = try machine.hostNameInDomain(options.directories.paths) ?? join(machine)
-            try awaitHeartbeat(of: joined)
-            machine.report("joined as host \(joined)")
+            try waitForHeartbeat(from: joined)
+            machine.printProgress("joined as host \(joined)")
             added.append(.object(["machine": .text(host.name), "host": .text(joined)]))
         }
         return CommandOutput(text: options.json ? "\(JSON.object(["added": .list(added)]))\n" : "")
     }
 
-    private func join(_ machine: NewMachine) throws -> String {
+    private func join(_ machine: RemoteHostInstaller) throws -> String {
         let invitation: CommandOutput = try Invitation(
             addresses: address, managers: true, directories: options.directories.value, isJSON: true
-        ).issue()
+        ).issueToken()
         UserNotices.send(invitation.warning)
-        try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
+        try machine.joinDomain(
+            token: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
         guard let joined = try machine.hostNameInDomain(options.directories.paths) else {
             throw CommandError("\(machine.name) hasn't joined", fix: "run this command again")
         }
         return joined
     }
 
-    private func awaitHeartbeat(of name: String) throws {
+    private func waitForHeartbeat(from name: String) throws {
         let hosts: DomainHosts = try DomainHosts.connectOrStart(options.directories.value)
         let isHeard: Bool = try hosts.runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000

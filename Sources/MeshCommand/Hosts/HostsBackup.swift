@@ -39,7 +39,7 @@ struct HostsBackup: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let label = try HostsBackup.label(paths)
+        let label = try HostsBackup.makeBackupHeader(paths)
         let draft = "\(file).\(getpid())"
         let sealed = try PassphraseEncryptedFile(
             creating: draft, passphrase: try passphrase.read(isNew: true))
@@ -52,7 +52,7 @@ struct HostsBackup: Command {
         }.map {
             Table.sanitized("mesh: the backup omits \($0.qualifiedName), which is a broken link") + "\n"
         }
-        if try appendArchive(tarArguments(paths, besides: groups.flatMap { $0 }), into: sealed).contains(
+        if try appendArchive(tarArguments(paths, excluding: groups.flatMap { $0 }), into: sealed).contains(
             "./volumes/")
         {
             doubts.append("files in volumes changed during the backup")
@@ -121,7 +121,7 @@ struct HostsBackup: Command {
         return run.errorOutput
     }
 
-    private func tarArguments(_ paths: MeshPaths, besides volumes: [ManagedVolume]) -> [String] {
+    private func tarArguments(_ paths: MeshPaths, excluding volumes: [ManagedVolume]) -> [String] {
         // Exclude open invitations, which stay with the original host.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =
@@ -133,7 +133,7 @@ struct HostsBackup: Command {
             + ["--directory", paths.state, "."]
     }
 
-    private static func label(_ paths: MeshPaths) throws(CommandError) -> HostBackupHeader {
+    private static func makeBackupHeader(_ paths: MeshPaths) throws(CommandError) -> HostBackupHeader {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "there is nothing to back up")

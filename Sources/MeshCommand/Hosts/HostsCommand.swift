@@ -53,12 +53,12 @@ struct HostsList: Command {
                 "this is guest \(issuer.hostName ?? ""), which doesn't track the domain's hosts",
                 fix: "run this command on a host")
         }
-        var output = try guests ? GuestList.output(paths, isJSON: options.json) : list()
+        var output = try guests ? GuestList.output(paths, isJSON: options.json) : hostListOutput()
         output.warning += HostMembership.membershipProblem(options.directories.paths)?.warning ?? ""
         return output
     }
 
-    private func list() throws -> CommandOutput {
+    private func hostListOutput() throws -> CommandOutput {
         let report = try HostsReport(options.directories.paths)
         if options.json { return CommandOutput(text: "\(report.json)\n") }
         let hosts: [KnownHost] = report.hosts

@@ -54,15 +54,15 @@ struct HostsRemove: Command {
         var removal = try HostRemoval(name, paths, isForced: takeOver)
         let host = removal.host
         let place = options.directories.arguments
-        var guests = try GuestRemoval(removal, keeps: keepGuests, paths)
-        try guests.confirm(isConfirmed: yes)
+        var guests = try ManagerRemovalGuestHandler(removal, keeps: keepGuests, paths)
+        try guests.confirmDisconnectingGuests(isConfirmed: yes)
         try removal.obtainSigningAuthority()
         // Verify that this host has a policy key before changing anything.
-        _ = try PolicyKey.installed(paths)
-        let ending = try removal.revokedKeys()
+        _ = try PolicyKey.loadInstalled(paths)
+        let ending = try removal.keyIDsToRevoke()
         let doubtful = removal.ambiguousKeys
         SignatureRenewal.fetchDomainOrders(options.directories)
-        let exposed = ExposedSecrets.note(of: host, in: paths)
+        let exposed = ExposedSecrets.exposureWarning(for: host, in: paths)
         let left = try removal.signOrdersAgain(revoking: ending)
         let words =
             (ending + guests.revokedIDs).map { "issuer:\($0.hex)" } + [
@@ -92,13 +92,14 @@ struct HostsRemove: Command {
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).makeOutput()
         guests.awaitRenewals()
         let ended: [String] = try removal.retireRoots(
-            revoking: ending, keeping: guests.keptIDs(room: removal.keptIDCapacity))
+            revoking: ending, keeping: guests.idsToKeepValid(limit: removal.keptIDCapacity))
         signal(SIGINT, SIG_DFL)
-        let notes: String = try (ended + guests.notes() + removal.takeoverNotes).map {
+        let notes: String = try (ended + guests.outcomeNotes() + removal.takeoverNotes).map {
             Table.sanitized($0) + "\n"
         }.joined()
-        answer.warning += HostsRemove.notes(
-            left, doubtful + (try SignatureRenewal.unattributedKeys(paths, besides: removal.hosts)))
+        answer.warning += HostsRemove.warningsText(
+            unsignedWorkloads: left,
+            unrevokedKeys: doubtful + (try SignatureRenewal.unattributedKeys(paths, besides: removal.hosts)))
         answer.warning += exposed + failure
         let (work, areRunning) = LostHostFailover.startServicesAfterRemoval(
             of: host.name, services: services, paths)
@@ -118,7 +119,9 @@ struct HostsRemove: Command {
     /// Formats the warnings about workloads that couldn't be signed again, and about keys that weren't revoked.
     ///
     /// - Parameter doubtful: keys that are claimed by several hosts, or by none.
-    private static func notes(_ left: [String], _ doubtful: [[UInt8]]) -> String {
+    private static func warningsText(unsignedWorkloads left: [String], unrevokedKeys doubtful: [[UInt8]])
+        -> String
+    {
         var notes: [String] = []
         if !left.isEmpty {
             notes.append(

@@ -48,10 +48,10 @@ struct HostsRestore: Command {
         let draft = paths.state + "/.restoring"
         defer { _ = try? UserNamespaceCommands.removeTrees([draft]) }
         try unpack(sealed, into: draft)
-        let aside = try replace(from: draft, paths)
+        let aside = try installRestoredFiles(from: draft, paths)
         try HostsRestore.recordRestoration(after: label, paths)
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
-        notes += try HostsRestore.writeNodeFile(label, paths)
+        notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
         // Connect to the runner before starting the node, because a runner's first start stops the login session's node.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
@@ -61,7 +61,7 @@ struct HostsRestore: Command {
         let isLinked = try isAlone || node.waitForNeighbour(within: 10)
         if !isAlone, let advice = MeshNodeServiceUnit(paths).enableAtBoot() { notes.append(advice) }
         if let advice = RunnerBootUnit().enableAtBoot() { notes.append(advice) }
-        return report(label, notes, isLinked: isLinked)
+        return makeOutput(for: label, notes: notes, isConnected: isLinked)
     }
 
     private func checkPreconditions(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
@@ -114,13 +114,14 @@ struct HostsRestore: Command {
     }
 
     /// Moves the restored files into place. Returns the directory that now holds the previous files, or nil if there were none.
-    private func replace(from draft: String, _ paths: MeshPaths) throws(CommandError) -> String? {
+    private func installRestoredFiles(from draft: String, _ paths: MeshPaths) throws(CommandError) -> String?
+    {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ExternalToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard DurableFileOperations.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
-        DomainChange.stopNode(paths)
+        TrustDomainSwitch.stopNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.nowInWholeSeconds().seconds)"
         let names = FileBytes.entryNames(inDirectory: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
@@ -130,7 +131,7 @@ struct HostsRestore: Command {
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
         // Stop the node again, because if the system has restarted it in the meantime, it has read the old files.
-        DomainChange.stopNode(paths)
+        TrustDomainSwitch.stopNode(paths)
         return FileStatus(aside) == nil ? nil : aside
     }
 
@@ -149,7 +150,8 @@ struct HostsRestore: Command {
 
     /// Restores the node's config file, and returns notes for the user. A listen address specific to the original machine is
     /// replaced by the wildcard address.
-    private static func writeNodeFile(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError)
+    private static func restoreNodeConfigFile(_ label: HostBackupHeader, _ paths: MeshPaths)
+        throws(CommandError)
         -> [String]
     {
         guard !label.nodeFile.isEmpty else { return [] }
@@ -174,7 +176,9 @@ struct HostsRestore: Command {
         return old.advertise.isEmpty ? [] : ["check that advertise in \(file) is correct for this machine"]
     }
 
-    private func report(_ label: HostBackupHeader, _ notes: [String], isLinked: Bool) -> CommandOutput {
+    private func makeOutput(for label: HostBackupHeader, notes: [String], isConnected isLinked: Bool)
+        -> CommandOutput
+    {
         let made = WallTime.rfc3339(seconds: Int(label.made.seconds))
         let domain = label.identity.bundle.trustDomain
         let facts: JSON = .object([

@@ -23,7 +23,7 @@ struct Invitation {
     let directories: MeshDirectories
     var isJSON: Bool = false
 
-    func issue() throws -> CommandOutput {
+    func issueToken() throws -> CommandOutput {
         let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
@@ -45,9 +45,9 @@ struct Invitation {
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)
         let named = try addresses.map { (text) throws(CommandError) in
-            try HostEndpoints.parse(text, port: port ?? listening.port)
+            try HostEndpoints.parseAddress(text, defaultPort: port ?? listening.port)
         }
-        try listening.write()
+        try listening.saveToNodeConfig()
         let node = try RunningNodeClient(directories)
         try DomainManagers.requireManager(paths)
         if isForGuests, let dismissal = HostMembership.exclusionReason(paths) {
@@ -68,11 +68,11 @@ struct Invitation {
         let bundle = try Invitation.register(order, paths)
         if isForGuests {
             let invitation = GuestInvitation(names: patterns, life: life, paths: paths, isJSON: isJSON)
-            return try invitation.issue(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
+            return try invitation.issueToken(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
         }
         try node.registerInvitation(.invite(secret, for: life))
         let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
-        var answer = answer(code, bundle, patterns, life)
+        var answer = makeOutput(code, bundle, patterns, life)
         if !patterns.isEmpty {
             answer.warning += HostWorkloadSharing.shareAfterInvitation(directories).map {
                 Table.sanitized($0) + "\n"
@@ -110,7 +110,7 @@ struct Invitation {
             + "is lost."
     }
 
-    private func answer(
+    private func makeOutput(
         _ code: JoinToken, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
         _ life: MonotonicTime.Duration
     ) -> CommandOutput {

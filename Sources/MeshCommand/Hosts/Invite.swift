@@ -99,21 +99,22 @@ struct Invite: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        if list { return try GuestTokens(options).list() }
-        if let token { return try GuestTokens(options).cancel(token) }
+        if list { return try GuestTokenAdministration(options).listOutput() }
+        if let token { return try GuestTokenAdministration(options).cancelToken(token) }
         if cancel { return try cancelJoinTokens() }
         return try Invitation(
             names: names, addresses: addresses, port: port, hosts: hosts, managers: managers,
             isForGuests: guests, ttl: ttl ?? (guests ? "365d" : "10m"),
             directories: options.directories.value, isJSON: options.json
-        ).issue()
+        ).issueToken()
     }
 
     private func cancelJoinTokens() throws -> CommandOutput {
         _ = try RunningNodeClient(options.directories.value)
         let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
         try IssuerAdminClient.send(.endInvitations, options.directories.paths)
-        let hasGuests: Bool = (try? GuestTokens(options))?.rows.contains { $0.state == .active } == true
+        let hasGuests: Bool =
+            (try? GuestTokenAdministration(options))?.rows.contains { $0.state == .active } == true
         let own: String? = ImageServerWorkload.localHostName(options.directories.paths)
         let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
         var warning: String =

@@ -72,14 +72,14 @@ struct Join: Command {
         if code.isForGuests { return try joinAsGuest([GuestToken(code, line: text)]) }
         let current = try TrustFiles(options.directories.paths)
         if !leave, let current, let former = HostMembership.issuerNeedingRenewal(current) {
-            return try renew(former, of: current.bundle, by: code)
+            return try renewCertificate(former, of: current.bundle, using: code)
         }
         // Stop mesh's internal workloads for the current domain. They are started again in the new one.
         if leave || !code.isOfSameDomain(current) { try DomainParticipation.leave(options.directories) }
         var work = try JoinWorkloadMigration(options.directories)
-        let answer = Result { try join(code, current, &work) }
+        let answer = Result { try joinAsHost(code, current, &work) }
         DomainParticipation.startParticipating(options.directories)
-        StandardError.write(work.resume(hasJoined: (try? answer.get()) != nil))
+        StandardError.write(work.restartWorkloads(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
     }
 
@@ -90,9 +90,9 @@ struct Join: Command {
         }
         let paths: MeshPaths = options.directories.paths
         let join = GuestJoin(
-            tokens: tokens, name: host ?? Join.ownName(),
+            tokens: tokens, name: host ?? Join.defaultHostName(),
             workload: try workload.map(WorkloadName.init(argument:)), paths: paths)
-        let (issuer, isNew) = try join.run()
+        let (issuer, isNew) = try join.joinOrRenew()
         // Save the tokens unless MESH_JOIN_FILE already names their file, because launchers need them to renew the certificate.
         let variable: String? = getenv(MeshPaths.joinFileName).map { String(cString: $0) }
         let isKnownToLaunches: Bool = file != nil && [variable, paths.savedGuestTokenFile].contains(file)
@@ -112,11 +112,12 @@ struct Join: Command {
         return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 
-    private func join(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoinWorkloadMigration) throws
+    private func joinAsHost(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoinWorkloadMigration)
+        throws
         -> CommandOutput
     {
         let paths = options.directories.paths
-        try checkPreconditions(code, current, but: work.managed, paths)
+        try checkPreconditions(code, current, ignoringWorkloads: work.managed, paths)
         let listening = try ListeningPort(paths, desired: port)
 
         try KeyFiles.makeDirectory(paths.state)
@@ -126,18 +127,18 @@ struct Join: Command {
         }
         let secret = try KeyFiles.readKey(paths.requestedKeyFile)
         let key = SigningKeyPair(seed: secret)
-        let request = IssuerCertificateRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
-        let call = try JoinCall(code, request, signedBy: key)
-        let (grant, inviter, isInvited) = try call.validatedAdmission(by: code, of: key.publicKey)
+        let request = IssuerCertificateRequest(host: host ?? Join.defaultHostName(), issuerKey: key.publicKey)
+        let call = try JoinRequestExchange(code, request, signedBy: key)
+        let (grant, inviter, isInvited) = try call.validatedAdmission(token: code, key: key.publicKey)
 
-        try work.stop()
-        var kept = StateMigration(paths)
-        try kept.export()
-        DomainChange.stopNode(paths)
-        let aside = try DomainChange.moveAside(paths, current)
-        try DomainChange.write(grant, secret, paths)
+        try work.stopWorkloads()
+        var kept = StateStoreMigration(paths)
+        try kept.exportStates()
+        TrustDomainSwitch.stopNode(paths)
+        let aside = try TrustDomainSwitch.moveDomainFilesAside(paths, current)
+        try TrustDomainSwitch.installGrant(grant, issuerKey: secret, paths)
         try kept.importStates(options.directories)
-        try listening.write(seeds: [call.address.description])
+        try listening.saveToNodeConfig(seeds: [call.address.description])
         let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
@@ -160,7 +161,7 @@ struct Join: Command {
     }
 
     /// Renews this host's invalid certificate with a join token. The host keeps its key, and so its identity in the domain.
-    private func renew(_ former: Certificate, of bundle: TrustBundle, by code: JoinToken) throws
+    private func renewCertificate(_ former: Certificate, of bundle: TrustBundle, using code: JoinToken) throws
         -> CommandOutput
     {
         let paths = options.directories.paths
@@ -175,8 +176,8 @@ struct Join: Command {
         let secret = try KeyFiles.readKey(paths.issuerKeyFile)
         let key = SigningKeyPair(seed: secret)
         let request = IssuerCertificateRequest(host: name, issuerKey: key.publicKey)
-        let call = try JoinCall(code, request, signedBy: key, former: former)
-        let (grant, inviter, _) = try call.validatedAdmission(by: code, of: key.publicKey)
+        let call = try JoinRequestExchange(code, request, signedBy: key, former: former)
+        let (grant, inviter, _) = try call.validatedAdmission(token: code, key: key.publicKey)
         // Verify that the identity is unchanged, because an inviter on release 0.2.0 treats a renewal as a new host's request.
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
@@ -184,16 +185,16 @@ struct Join: Command {
                     + "nothing has changed here",
                 fix: "upgrade mesh there and create a new token, or join as a new host: mesh join --leave")
         }
-        try DomainChange.write(grant, secret, paths)
-        try listening.write(seeds: [call.address.description])
-        DomainChange.stopNode(paths)
+        try TrustDomainSwitch.installGrant(grant, issuerKey: secret, paths)
+        try listening.saveToNodeConfig(seeds: [call.address.description])
+        TrustDomainSwitch.stopNode(paths)
         let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitForNeighbour(within: 10)
         let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
-        try DomainParticipation.resume(options.directories)
+        try DomainParticipation.resumeAfterRenewal(options.directories)
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
-            aside: nil, states: StateMigration(paths), isLinked: isLinked, isReachable: isReachable,
+            aside: nil, states: StateStoreMigration(paths), isLinked: isLinked, isReachable: isReachable,
             operates: isLinked && grant.issuer.names.contains(.everything)
                 && Join.waitForKeys(paths, within: 4),
             manages: false, unit: MeshNodeServiceUnit(paths), isRenewal: true)
@@ -202,7 +203,8 @@ struct Join: Command {
 
     /// Performs the checks that are possible before connecting to the inviter.
     private func checkPreconditions(
-        _ code: JoinToken, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
+        _ code: JoinToken, _ current: TrustFiles?, ignoringWorkloads managed: [WorkloadName],
+        _ paths: MeshPaths
     ) throws(CommandError) {
         guard let current else { return }
         let domain = current.bundle.trustDomain
@@ -236,7 +238,7 @@ struct Join: Command {
     private static func waitForKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
-            if (try? OperatorKey.loadOrCreate(paths)) != nil, (try? PolicyKey.installed(paths)) != nil {
+            if (try? OperatorKey.loadOrCreate(paths)) != nil, (try? PolicyKey.loadInstalled(paths)) != nil {
                 return true
             }
             usleep(10_000)
@@ -244,7 +246,7 @@ struct Join: Command {
         return false
     }
 
-    private static func ownName() -> String {
+    private static func defaultHostName() -> String {
         WorkloadName.dnsLabel(fromHostName: ownHostName())
     }
 }
@@ -257,7 +259,7 @@ private struct JoinReport {
     let port: UInt16
     let former: TrustBundle?
     let aside: String?
-    let states: StateMigration
+    let states: StateStoreMigration
     let isLinked: Bool
     let isReachable: Bool?
     let operates: Bool

@@ -50,7 +50,7 @@ struct JoinDialler {
                 return
             }
             socket = Socket.connected(to: endpoint, isBlocking: false) ?? -1
-            state = socket >= 0 ? .connecting : .over(Attempt.outcome(errno))
+            state = socket >= 0 ? .connecting : .over(Attempt.failureReason(forErrno: errno))
         }
 
         deinit { if socket >= 0 { close(socket) } }
@@ -61,7 +61,9 @@ struct JoinDialler {
             state == .connecting && now - startedAt < 5_000 || state == .talking && now - startedAt < 20_000
         }
 
-        static func outcome(_ code: Int32) -> FailureReason { code == ECONNREFUSED ? .refused : .unreachable }
+        static func failureReason(forErrno code: Int32) -> FailureReason {
+            code == ECONNREFUSED ? .refused : .unreachable
+        }
     }
 
     private var waiting: ArraySlice<Target>
@@ -91,7 +93,7 @@ struct JoinDialler {
             }
             Poll.wait(for: &polls, milliseconds: 50)
             for (attempt, found) in zip(pending, polls) where found.isReady {
-                if let message = Self.advance(attempt) {
+                if let message = Self.advanceHandshake(attempt) {
                     attempt.state = .over(.strange)
                     return (attempt.address, attempt.target.handshakes[0].secret, message)
                 }
@@ -114,19 +116,19 @@ struct JoinDialler {
         return found.isEmpty ? [nil] : found
     }
 
-    private static func advance(_ attempt: Attempt) -> [UInt8]? {
+    private static func advanceHandshake(_ attempt: Attempt) -> [UInt8]? {
         let handshake: Handshake = attempt.target.handshakes[0]
         do {
             if attempt.state == .connecting {
                 let error = Socket.pendingError(of: attempt.socket)
                 guard error == 0 else {
-                    attempt.state = .over(Attempt.outcome(error))
+                    attempt.state = .over(Attempt.failureReason(forErrno: error))
                     return nil
                 }
                 let ephemeral = X25519KeyPair(secret: try KeyFiles.randomKey())
                 attempt.session = try JoinSession(joiningBy: handshake.secret, ephemeral: ephemeral)
                 attempt.state = .talking
-                flush(attempt)
+                sendPendingOutput(attempt)
                 return nil
             }
             guard let piece = Socket.receive(from: attempt.socket, atMost: 16_384) else {
@@ -141,7 +143,7 @@ struct JoinDialler {
             if attempt.session?.isEstablished == true, !wasEstablished {
                 try attempt.session?.send(handshake.request())
             }
-            flush(attempt)
+            sendPendingOutput(attempt)
             return messages.first
         } catch {
             attempt.state = .over(.strange)
@@ -150,14 +152,14 @@ struct JoinDialler {
     }
 
     /// Sends the session's pending output. Partial writes aren't handled, because the output is far smaller than a socket's buffer.
-    private static func flush(_ attempt: Attempt) {
+    private static func sendPendingOutput(_ attempt: Attempt) {
         _ = Socket.send(attempt.session?.takeOutput() ?? [], to: attempt.socket)
     }
 
     // MARK: Error reporting
 
     /// Explains why no address has answered.
-    func failure(isForGuests: Bool) -> CommandError {
+    func connectionError(isForGuests: Bool) -> CommandError {
         let outcomes = attempts.map { attempt -> (FailureReason, Attempt) in
             if case .over(let outcome) = attempt.state { return (outcome, attempt) }
             return (.silent, attempt)

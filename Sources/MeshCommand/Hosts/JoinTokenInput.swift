@@ -32,7 +32,7 @@ enum JoinTokenInput {
                     default: false
                     }
                 guard isUnfinished, let more = readMoreInput(isBegun: !words.isEmpty) else {
-                    throw failure(error)
+                    throw commandError(for: error)
                 }
                 text += more
             }
@@ -50,7 +50,7 @@ enum JoinTokenInput {
         return count > 0 ? " " + String(decoding: buffer[..<count], as: UTF8.self) : nil
     }
 
-    static func failure(_ error: JoinTokenTextError) -> CommandError {
+    static func commandError(for error: JoinTokenTextError) -> CommandError {
         switch error {
         case .empty:
             CommandError(

@@ -28,7 +28,7 @@ struct JoinWorkloadMigration {
         managed = works.filter(\.shouldRun).map(\.workload)
     }
 
-    mutating func stop() throws {
+    mutating func stopWorkloads() throws {
         let names = managed.filter { !IdentityPattern.meshOwn.matches($0) }
         guard !names.isEmpty else { return }
         let list = names.map(\.description).joined(separator: ", ")
@@ -38,7 +38,7 @@ struct JoinWorkloadMigration {
         stopped = names
         let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))
         var executor = PlanExecutor(directories.value)
-        try executor.run(.change(.stop, WorkloadSelection(names, in: .host)))
+        try executor.planAndExecute(.change(.stop, WorkloadSelection(names, in: .host)))
         try own.waitUntilInstancesExit(managed)
     }
 
@@ -46,7 +46,7 @@ struct JoinWorkloadMigration {
     ///
     /// - Parameter hasJoined: false if the join failed, and the host is still in its previous domain.
     /// - Returns: messages for the user.
-    mutating func resume(hasJoined: Bool) -> String {
+    mutating func restartWorkloads(hasJoined: Bool) -> String {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
         do {
@@ -55,18 +55,19 @@ struct JoinWorkloadMigration {
             var executor = PlanExecutor(directories.value)
             var names = [WorkloadName]()
             for name in stopped {
-                if let (why, fix) = try restartObstacle(to: name, taken, own) {
+                if let (why, fix) = try restartObstacle(for: name, namesInUse: taken, own) {
                     executor.outcomes.addFailure(name, "stays stopped: \(why)", fix: fix)
                 } else {
                     names.append(name)
                 }
             }
-            try executor.run(.change(.restart, WorkloadSelection(names, in: .host)))
+            try executor.planAndExecute(.change(.restart, WorkloadSelection(names, in: .host)))
             let answer = executor.output(json: false)
             // Don't transfer workloads to a domain whose state hasn't arrived yet, because this host's deployment orders could
             // replace the domain's.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
-            let notes = domain.map { HostWorkloadSharing.share(with: $0, directories.value) } ?? []
+            let notes =
+                domain.map { HostWorkloadSharing.shareStandaloneWorkloads(with: $0, directories.value) } ?? []
             return answer.text + answer.warning + notes.map { Table.sanitized($0) + "\n" }.joined()
         } catch {
             return Table.sanitized("mesh: this host's workloads stay stopped: \(error)") + "\n"
@@ -74,7 +75,7 @@ struct JoinWorkloadMigration {
     }
 
     private func restartObstacle(
-        to name: WorkloadName, _ taken: Set<WorkloadName>?, _ own: DomainHosts
+        for name: WorkloadName, namesInUse taken: Set<WorkloadName>?, _ own: DomainHosts
     ) throws -> (why: String, fix: String)? {
         if taken?.contains(name) == true {
             return (

@@ -63,7 +63,7 @@ struct ListeningPort {
         return 0
     }
 
-    func write(seeds: [String] = []) throws(CommandError) {
+    func saveToNodeConfig(seeds: [String] = []) throws(CommandError) {
         try NodeConfigFile.add(listen: listen.map { [$0] } ?? [], seeds: seeds, to: file)
     }
 }

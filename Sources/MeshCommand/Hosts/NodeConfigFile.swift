@@ -13,10 +13,13 @@ enum NodeConfigFile {
     /// Reads the node's configuration. Returns an empty configuration if the file doesn't exist.
     static func configuration(_ file: String) throws(CommandError) -> NodeConfiguration {
         guard FileStatus(file) != nil else { return NodeConfiguration() }
-        return try read(try FileContent.read(file, atMost: Limits.configurationBytesMaximum + 1), file)
+        return try parseConfiguration(
+            try FileContent.read(file, atMost: Limits.configurationBytesMaximum + 1), file)
     }
 
-    private static func read(_ bytes: [UInt8], _ file: String) throws(CommandError) -> NodeConfiguration {
+    private static func parseConfiguration(_ bytes: [UInt8], _ file: String) throws(CommandError)
+        -> NodeConfiguration
+    {
         do throws(ConfigurationFailure) {
             return try NodeConfigurationCompiler.compile(bytes, file: file)
         } catch {
@@ -39,11 +42,12 @@ enum NodeConfigFile {
         let bytes = FileStatus(file) == nil ? [] : try FileContent.read(file, atMost: .max)
         let text = editedText(String(decoding: bytes, as: UTF8.self), from: old, to: new)
         // Verify the edit by parsing it. If the file has an unusual layout, the user has to edit it manually.
-        guard (try? read(Array(text.utf8), file)) == new else {
+        guard (try? parseConfiguration(Array(text.utf8), file)) == new else {
             throw CommandError(
                 "cannot edit \(file) automatically because of its formatting",
                 fix: "add these lines to it, and try again: "
-                    + lists(new).map { line($0.name, $0.entries) }.joined(separator: "; "), exitCode: 2)
+                    + editableLists(new).map { yamlListLine($0.name, $0.entries) }.joined(separator: "; "),
+                exitCode: 2)
         }
         try write(Array(text.utf8), to: file)
     }
@@ -57,14 +61,16 @@ enum NodeConfigFile {
         }
     }
 
-    private static func lists(_ configuration: NodeConfiguration) -> [(name: String, entries: [String])] {
+    private static func editableLists(_ configuration: NodeConfiguration) -> [(
+        name: String, entries: [String]
+    )] {
         [
             ("listen", configuration.listen), ("seeds", configuration.seeds),
             ("discover", configuration.discover),
         ]
     }
 
-    private static func line(_ name: String, _ entries: [String]) -> String {
+    private static func yamlListLine(_ name: String, _ entries: [String]) -> String {
         "\(name): [\(entries.map { "\"\($0)\"" }.joined(separator: ", "))]"
     }
 
@@ -79,8 +85,9 @@ enum NodeConfigFile {
                 "# mesh invite and mesh join write here; mesh node reload applies changes.", "mesh: 1",
             ]
         }
-        for ((name, before), (_, after)) in zip(lists(old), lists(new)) where before != after {
-            let fresh = line(name, after)
+        for ((name, before), (_, after)) in zip(editableLists(old), editableLists(new)) where before != after
+        {
+            let fresh = yamlListLine(name, after)
             guard let start = lines.firstIndex(where: { $0.hasPrefix("\(name):") }) else {
                 lines.append(fresh)
                 continue

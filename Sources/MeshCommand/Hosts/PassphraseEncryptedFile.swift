@@ -57,7 +57,8 @@ final class PassphraseEncryptedFile {
         let salt = try KeyFiles.randomKey().withUnsafeBytes {
             Array($0.prefix(PassphraseStreamCipher.saltByteCount))
         }
-        seal = try PassphraseEncryptedFile.seal(PassphraseStreamCipher.header(salt: salt), passphrase)
+        seal = try PassphraseEncryptedFile.makeCipher(
+            header: PassphraseStreamCipher.header(salt: salt), passphrase: passphrase)
         try KeyFiles.create(path, seal.header)
         self.path = path
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
@@ -74,7 +75,7 @@ final class PassphraseEncryptedFile {
                 throw CommandError(
                     "\(path) is not a host backup", fix: "specify a file created by mesh hosts backup")
             }
-            seal = try PassphraseEncryptedFile.seal(header, try passphrase())
+            seal = try PassphraseEncryptedFile.makeCipher(header: header, passphrase: try passphrase())
         } catch {
             close(descriptor)
             throw error as? CommandError ?? CommandError("\(error)", fix: "try again")
@@ -85,7 +86,7 @@ final class PassphraseEncryptedFile {
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(CommandError)
+    private static func makeCipher(header: [UInt8], passphrase: [UInt8]) throws(CommandError)
         -> PassphraseStreamCipher
     {
         guard let seal = PassphraseStreamCipher(header: header, passphrase: passphrase) else {

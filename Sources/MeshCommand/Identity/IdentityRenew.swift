@@ -21,12 +21,12 @@ struct IdentityRenew: Command {
 
     func makeOutput() throws -> CommandOutput {
         let instances = try Instance.instances(matching: workload, in: options.directories.paths)
-        var outcomes = InstanceOutcomes(json: options.json)
-        for (instance, result) in zip(instances, CertificateRenewalRequest.send(instances)) {
+        var outcomes = InstanceCommandResults(json: options.json)
+        for (instance, result) in zip(instances, CertificateRenewalRequest.renewAndWait(instances)) {
             switch result {
             case .success(let report):
                 let end = report["valid_until"].text ?? "?"
-                outcomes.add(
+                outcomes.addSuccess(
                     instance,
                     OutcomeText(
                         "certificate renewed, valid until \(end)", json: "renewed, valid until \(end)"),

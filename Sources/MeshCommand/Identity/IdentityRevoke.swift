@@ -52,11 +52,13 @@ struct IdentityRevoke: Command {
         for text in subjects {
             revocations.append(
                 PolicyRevocation(
-                    try IdentityRevoke.subject(
+                    try IdentityRevoke.revocationSubject(
                         text, running, guests: guests, TrustFiles.trustDomainName(paths)),
                     reason: reason))
         }
-        if !evenIfUnknown { try rejectUnknownNames(revocations.map(\.subject), KnownNames(paths, running)) }
+        if !evenIfUnknown {
+            try rejectUnknownNames(revocations.map(\.subject), KnownWorkloadNames(paths, running))
+        }
         var draft = try PolicyDraft(following: paths)
         for revocation in revocations
         where !draft.document.revocations.contains(where: { $0.subject == revocation.subject }) {
@@ -64,11 +66,11 @@ struct IdentityRevoke: Command {
         }
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         let names = revocations.map(\.subject.description).joined(separator: ", ")
-        return rollout.answer("revoked \(names)", notes: draft.notes, json: options.json)
+        return rollout.makeOutput("revoked \(names)", notes: draft.notes, json: options.json)
     }
 
     private func rejectUnknownNames(
-        _ revoked: [PolicyRevocation.Subject], _ known: KnownNames
+        _ revoked: [PolicyRevocation.Subject], _ known: KnownWorkloadNames
     ) throws(CommandError) {
         for (text, subject) in zip(subjects, revoked) {
             guard case .identity(let name) = subject, !known.contains(name) else { continue }
@@ -79,7 +81,7 @@ struct IdentityRevoke: Command {
         }
     }
 
-    static func subject(
+    static func revocationSubject(
         _ text: String, _ running: [Instance], guests: [GuestInstance] = [], _ domain: String?
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {

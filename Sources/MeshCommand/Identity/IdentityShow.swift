@@ -25,7 +25,7 @@ struct IdentityShow: Command {
         let paths = options.directories.paths
         let instances =
             try workload.map { try Instance.instances(matching: $0, in: paths) } ?? Instance.all(in: paths)
-        let identities = IdentityReport.fetch(instances)
+        let identities = SidecarCertificateReport.fetch(instances)
         let failures = identities.compactMap { identity -> String? in
             guard case .failure(let failure) = identity.report else { return nil }
             return "mesh: \(identity.instance.workload) (\(identity.instance.label)) \(failure.text);"
@@ -64,35 +64,35 @@ struct IdentityShow: Command {
 
     private static func detailsText(_ report: JSON) -> String {
         var facts = Table(["", ""])
-        func add(_ name: String, _ value: String?) { if let value { facts.addRow([name, value]) } }
-        add("identity", report["identity"].text)
-        add("instance", report["instance"].text)
-        add(
+        func addRow(_ name: String, _ value: String?) { if let value { facts.addRow([name, value]) } }
+        addRow("identity", report["identity"].text)
+        addRow("instance", report["instance"].text)
+        addRow(
             "trust domain",
             "\(report["trust_domain"].text ?? "?"), bundle number \(report["bundle"].integer ?? 0)")
         for certificate in report["chain"].list {
             let name = certificate["kind"].text ?? "?"
-            add(
+            addRow(
                 name,
                 "key \(certificate["key_id"].text ?? "?"), signed by \(certificate["issuer_key_id"].text ?? "?")"
             )
-            add(
+            addRow(
                 "",
                 "\(certificate["not_before"].text ?? "?") to \(certificate["not_after"].text ?? "?") "
                     + (certificate["life_used_percent"].integer.map { "\($0) % used" } ?? "")
                     + (certificate["overdue"].bool == true ? ", overdue" : ""))
-            add("", certificate["static_key"].text.map { "static key \($0)" })
+            addRow("", certificate["static_key"].text.map { "static key \($0)" })
         }
-        add("next renewal", report["next_renewal"].text)
-        add("", report["renewal_problem"].text.map { "the last renewal failed: \($0)" })
+        addRow("next renewal", report["next_renewal"].text)
+        addRow("", report["renewal_problem"].text.map { "the last renewal failed: \($0)" })
         for old in report["replaced_keys"].list {
-            add("previous key", "\(old["static_key"].text ?? "?") until \(old["not_after"].text ?? "?")")
+            addRow("previous key", "\(old["static_key"].text ?? "?") until \(old["not_after"].text ?? "?")")
         }
         let executable = report["executable"]
-        add(
+        addRow(
             "executable",
             executable["sha256"].text.map { "sha256 \($0), attested: \(executable["attested"].text ?? "?")" })
-        add(
+        addRow(
             "interpreter",
             executable["interpreter"].text.map {
                 "\($0), sha256 \(executable["interpreter_sha256"].text ?? "not known")"

@@ -46,7 +46,7 @@ struct ImageOutcomes {
             .object(["name": .text(name), "error": .text(failure.what), "fix": .text(failure.fix)]))
     }
 
-    func answer(json: Bool) -> CommandOutput {
+    func makeOutput(json: Bool) -> CommandOutput {
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
         return json
             ? CommandOutput(text: "\(JSON.object(["images": .list(members)]))\n", exitCode: exitCode)

@@ -40,6 +40,6 @@ struct ImageImport: Command {
             } catch { outcomes.addFailure(path, error) }
         }
         try store.removeUnusedImageData()
-        return outcomes.answer(json: options.json)
+        return outcomes.makeOutput(json: options.json)
     }
 }

@@ -32,7 +32,7 @@ struct ImagePrune: Command {
             } catch { outcomes.addFailure(image.name, error) }
         }
         if !dryRun { try store.removeUnusedImageData() }
-        guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }
+        guard unused.isEmpty, !options.json else { return outcomes.makeOutput(json: options.json) }
         return CommandOutput(text: "No unused images.\n")
     }
 }

@@ -32,7 +32,7 @@ struct ImagePull: Command {
             try RegistryLogin(asking: user)
         }
         return try ImagePull.pull(names, into: options.directories.paths, timeout: timeout, login: login)
-            .answer(json: options.json)
+            .makeOutput(json: options.json)
     }
 
     static func pull(_ names: [String], into paths: MeshPaths, timeout: Int = 60, login: RegistryLogin? = nil)

@@ -17,18 +17,19 @@ struct ImageRemove: Command {
         var outcomes = ImageOutcomes()
         for name in names {
             do throws(CommandError) {
-                for image in try ImageRemove.find(name, among: store.images()) {
+                for image in try ImageRemove.matchingImages(name, in: store.images()) {
                     try store.remove(image)
                     outcomes.add(image, "removed")
                 }
             } catch { outcomes.addFailure(name, error) }
         }
         try store.removeUnusedImageData()
-        return outcomes.answer(json: options.json)
+        return outcomes.makeOutput(json: options.json)
     }
 
     /// Returns the images that a name or a digest prefix refers to. A digest may match several names.
-    static func find(_ text: String, among images: [StoredImage]) throws(CommandError) -> [StoredImage] {
+    static func matchingImages(_ text: String, in images: [StoredImage]) throws(CommandError) -> [StoredImage]
+    {
         let full = (try? ImageName(parsing: text))?.fullName
         if let image = images.first(where: { $0.name == full }) { return [image] }
         let hash = text.hasPrefix("sha256:") ? String(text.dropFirst(7)) : text

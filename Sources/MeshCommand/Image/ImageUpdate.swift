@@ -51,13 +51,13 @@ struct ImageUpdate: Command {
                 "no workload has an update schedule",
                 fix: "add update: {at: \"0 4 * * *\"} to the workload's file")
         }
-        let names = try ManagedNames.workloads(subjects.names, among: sources)
+        let names = try ManagedNames.resolveWorkloads(subjects.names, among: sources)
         var outcomes = WorkloadOutcomes()
         let store = ImageStore(paths: runner.paths)
         try store.withSharedLock {
             try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
             for hosts in all {
-                var round = UpdateRound(hosts: hosts, isOnce: isOnce, options.directories.value)
+                var round = WorkloadImageUpdater(hosts: hosts, isOnce: isOnce, options.directories.value)
                 try round.updateWorkloads(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
             }
         }
@@ -67,7 +67,7 @@ struct ImageUpdate: Command {
     }
 }
 
-private struct UpdateRound {
+private struct WorkloadImageUpdater {
     let hosts: DomainHosts
     let isOnce: Bool
     private let directories: MeshDirectories
@@ -88,7 +88,7 @@ private struct UpdateRound {
         var fetched: [WorkloadName] = []
         for name in names {
             do throws(CommandError) {
-                try fetch(for: name)
+                try fetchLatestImages(for: name)
                 fetched.append(name)
                 unlink(paths.imageUpdateFailureFile(name))
             } catch {
@@ -119,12 +119,12 @@ private struct UpdateRound {
         }
         var executor = PlanExecutor(directories)
         executor.outcomes = outcomes
-        try executor.run(.update(specs, hosts.scope))
+        try executor.planAndExecute(.update(specs, hosts.scope))
         outcomes = executor.outcomes
         for spec in specs { try recordUpdate(spec) }
     }
 
-    private mutating func fetch(for name: WorkloadName) throws(CommandError) {
+    private mutating func fetchLatestImages(for name: WorkloadName) throws(CommandError) {
         guard hosts.mayOperate(name) else {
             throw CommandError(
                 "not authorized to update the image: this host has no operator key for the workload",
@@ -169,15 +169,15 @@ private struct UpdateRound {
 
     /// Returns the digests of the last attempted update, whether it succeeded, failed or was rolled back.
     private func lastTriedDigests(_ name: WorkloadName) -> [UInt8]? {
-        try? FileContent.read(triedFile(name), atMost: Limits.imageDocumentBytesMaximum)
+        try? FileContent.read(triedDigestsFile(name), atMost: Limits.imageDocumentBytesMaximum)
     }
 
-    private func triedFile(_ name: WorkloadName) -> String {
+    private func triedDigestsFile(_ name: WorkloadName) -> String {
         "\(paths.imageUpdatesDirectory)/\(name.namespace).\(name.name).tried"
     }
 
     private func recordUpdate(_ spec: WorkloadSpec) throws {
-        try KeyFiles.replace(triedFile(spec.workload), Array(spec.images.text.utf8))
+        try KeyFiles.replace(triedDigestsFile(spec.workload), Array(spec.images.text.utf8))
         guard try hosts.order(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {
             if case .success(let image)? = newest[name] {

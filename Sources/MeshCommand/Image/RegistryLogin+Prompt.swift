@@ -8,7 +8,7 @@ extension RegistryLogin {
         guard isatty(STDIN_FILENO) == 1 else {
             self.init(
                 user: user,
-                password: try RegistryLogin.line(of: try FileContent.readStandardInput(atMost: 4_096))
+                password: try RegistryLogin.passwordLine(in: try FileContent.readStandardInput(atMost: 4_096))
             )
             return
         }
@@ -24,10 +24,11 @@ extension RegistryLogin {
         }
         var typed = [UInt8](repeating: 0, count: 4_096)
         let count = read(STDIN_FILENO, &typed, typed.count)
-        self.init(user: user, password: try RegistryLogin.line(of: Array(typed.prefix(max(0, count)))))
+        self.init(
+            user: user, password: try RegistryLogin.passwordLine(in: Array(typed.prefix(max(0, count)))))
     }
 
-    private static func line(of bytes: [UInt8]) throws(CommandError) -> String {
+    private static func passwordLine(in bytes: [UInt8]) throws(CommandError) -> String {
         let line = bytes.prefix { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }
         guard !line.isEmpty else {
             throw CommandError(

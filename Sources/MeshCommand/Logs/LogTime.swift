@@ -30,12 +30,12 @@ enum LogTime {
         if let milliseconds = WallTime.milliseconds(rfc3339: text) {
             return WallTime(milliseconds: Int64(milliseconds))
         }
-        return date(text).map { WallTime(seconds: Int64($0.seconds - ($0.offset ?? 0))) }
+        return parseDate(text).map { WallTime(seconds: Int64($0.seconds - ($0.offset ?? 0))) }
     }
 
     /// Converts a date without a zone from this machine's zone to UTC, as docker does. Other values stay unchanged.
-    static func fromLocalZone(_ text: String) -> String {
-        guard let (seconds, offset) = date(text), offset == nil else { return text }
+    static func convertingLocalTimeToUTC(_ text: String) -> String {
+        guard let (seconds, offset) = parseDate(text), offset == nil else { return text }
         var (time, parts): (time_t, tm) = (seconds, tm())
         gmtime_r(&time, &parts)
         parts.tm_isdst = -1
@@ -44,13 +44,13 @@ enum LogTime {
 
     /// Returns the seconds since 1970 of a date that includes a time zone, or nil for any other text.
     static func seconds(ofDate text: String) -> Int? {
-        date(text).flatMap { date in date.offset.map { date.seconds - $0 } }
+        parseDate(text).flatMap { date in date.offset.map { date.seconds - $0 } }
     }
 
     /// Parses `2026-03-01`, followed by any part of `T12:30:00`, and by an optional `Z` or `+02:00`.
     ///
     /// - Returns: the date's seconds as if it were in UTC, and the zone's offset in seconds.
-    private static func date(_ text: String) -> (seconds: Int, offset: Int?)? {
+    private static func parseDate(_ text: String) -> (seconds: Int, offset: Int?)? {
         let zone: Substring = text.dropFirst("2026-03-01".count).drop { !"Z+-".contains($0) }
         let written: String = String(text.dropLast(zone.count))
         let fraction: Substring = written.dropFirst(19)

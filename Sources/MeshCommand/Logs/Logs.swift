@@ -86,7 +86,7 @@ struct Logs: ParsableCommand {
     /// `NAME=LABEL` pairs that set each container's prefix in the output. See `LogsReport.containerLabels`.
     @Option(help: .hidden) var container: [String] = []
     @Flag(help: .hidden) var noLogPrefix: Bool = false
-    @Flag(name: .ignored("no-color"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredOptionNames("no-color"), help: .hidden) var ignored: Int
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
@@ -124,7 +124,7 @@ struct Logs: ParsableCommand {
 
     private static func workloads(ofFile file: String?) -> [String] {
         guard file.map({ FileStatus($0) != nil }) ?? true,
-            let files = try? ComposeDirectory.filesToApply([file].compactMap { $0 }, nil)
+            let files = try? ComposeProjectFiles.filesToApply([file].compactMap { $0 }, nil)
         else { return [] }
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
     }

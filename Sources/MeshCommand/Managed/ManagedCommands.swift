@@ -15,7 +15,7 @@ struct Stop: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.stop, names, options, try stop.lifecycle())
+        try ManagedNames.applyChange(.stop, names, options, try stop.lifecycleOptions())
     }
 }
 
@@ -33,10 +33,10 @@ struct Restart: Command {
     @OptionGroup var stop: StopOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("no-deps"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredOptionNames("no-deps"), help: .hidden) var ignored: Int
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.restart, names, options, try stop.lifecycle())
+        try ManagedNames.applyChange(.restart, names, options, try stop.lifecycleOptions())
     }
 }
 
@@ -53,7 +53,7 @@ struct Rm: Command, ServiceCommand {
     var volumes: Bool = false
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("force", "f", "stop", "s", "all", "a"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredOptionNames("force", "f", "stop", "s", "all", "a"), help: .hidden) var ignored: Int
 
     var serviceRequest: ProjectRequest? {
         guard volumes else { return nil }

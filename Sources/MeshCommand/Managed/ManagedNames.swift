@@ -19,8 +19,8 @@ struct ManagedNames: ParsableArguments {
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
     /// Returns the compose project of the current directory or its parents. Throws if there is none.
-    static func project() throws -> ProjectNames {
-        guard let project = try ProjectNames(.current()) else {
+    static func currentProject() throws -> CurrentProjectNames {
+        guard let project = try CurrentProjectNames(.current()) else {
             throw CommandError(
                 "no workload was specified, and there is no compose.yaml in this directory or its parents",
                 fix: "specify a workload as listed by mesh ps", exitCode: 64)
@@ -29,7 +29,7 @@ struct ManagedNames: ParsableArguments {
     }
 
     /// Returns the pattern `NAMESPACE/*`, which matches all workloads of the current directory's compose project.
-    static func projectPattern() throws -> String { try project().namespace + "/*" }
+    static func projectPattern() throws -> String { try currentProject().namespace + "/*" }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
     static func applyChange(
@@ -39,7 +39,7 @@ struct ManagedNames: ParsableArguments {
         -> CommandOutput
     {
         let names: [String] = given.isEmpty ? [try projectPattern()] : given
-        func refuseGuests(_ names: [String]) throws(CommandError) {
+        func rejectGuestWorkloads(_ names: [String]) throws(CommandError) {
             guard
                 let guests = names.flatMap({
                     GuestInstance.instances(matching: $0, in: options.directories.paths)
@@ -49,7 +49,7 @@ struct ManagedNames: ParsableArguments {
             throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
         }
         guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
-            try refuseGuests(names)
+            try rejectGuestWorkloads(names)
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         let domain: DomainHosts? = try DomainHosts(runner)
@@ -59,7 +59,9 @@ struct ManagedNames: ParsableArguments {
         }
         // If the names aren't all local workloads, wait for the domain's deployment orders, which a runner that has just started
         // may lack.
-        if (try? ManagedNames.workloads(names, among: sources)) == nil { try? domain?.waitUntilSynced() }
+        if (try? ManagedNames.resolveWorkloads(names, among: sources)) == nil {
+            try? domain?.waitUntilSynced()
+        }
         for work in try domain?.placedWorkloads().works ?? [] where sources[work.workload] == nil {
             sources[work.workload] = work.source
         }
@@ -68,7 +70,7 @@ struct ManagedNames: ParsableArguments {
             sources[name] = ""
         }
 
-        try refuseGuests(
+        try rejectGuestWorkloads(
             names.filter {
                 ManagedNames.matching($0, among: Array(sources.keys)).isEmpty
                     && group($0, among: sources).isEmpty
@@ -79,7 +81,7 @@ struct ManagedNames: ParsableArguments {
             let exact: WorkloadName? =
                 domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
             let found: [WorkloadName] =
-                try exact.map { [$0] } ?? ManagedNames.workloads([text], among: sources)
+                try exact.map { [$0] } ?? ManagedNames.resolveWorkloads([text], among: sources)
             if let number = InstanceName(text).number, !ManagedNames.matching(text, among: found).isEmpty {
                 selection.instances.append(Slot(found[0], number))
             } else {
@@ -89,19 +91,19 @@ struct ManagedNames: ParsableArguments {
         var executor = PlanExecutor(options.directories.value)
         executor.outcomes.intruders = ReservedNamespace.userWorkloads(in: sources)
         var lifecycle: LifecycleOptions = lifecycle
-        if change == .restart, domain != nil, let project = try? ProjectNames(runner.paths),
+        if change == .restart, domain != nil, let project = try? CurrentProjectNames(runner.paths),
             selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
         {
             lifecycle.checkout = project.checkout
         }
-        try executor.run(.change(change, selection, lifecycle))
+        try executor.planAndExecute(.change(change, selection, lifecycle))
         return executor.output(json: options.json)
     }
 
     /// Resolves all names to workloads in `sources`, so that an unknown name fails before any deployment order is sent.
     ///
     /// - Parameter sources: the source file of each workload.
-    static func workloads(
+    static func resolveWorkloads(
         _ names: [String], among sources: [WorkloadName: String]
     ) throws(CommandError) -> [WorkloadName] {
         var found: [WorkloadName] = []

@@ -38,7 +38,7 @@ struct Ps: Command, ServiceCommand {
     @OptionGroup var options: ReportOptions
 
     @Flag(help: .hidden) var noTrunc: Bool = false
-    @Flag(name: .ignored("orphans"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredOptionNames("orphans"), help: .hidden) var ignored: Int
 
     var serviceRequest: ProjectRequest? {
         var request = ProjectRequest(verb: .ps, directories: options.directories.value, services: names)
@@ -59,13 +59,13 @@ struct Ps: Command, ServiceCommand {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var answer: CommandOutput = try report().markedFailed(
+        var answer: CommandOutput = try workloadListOutput().markedFailed(
             by: HostMembership.membershipProblem(options.directories.paths))
         if !options.json { answer.warning += ProjectFileChecks.lostCheckoutNotes(options.directories.paths) }
         return answer
     }
 
-    private func report() throws -> CommandOutput {
+    private func workloadListOutput() throws -> CommandOutput {
         let runner: RunnerClient? = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         if wide, let runner, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilSynced()

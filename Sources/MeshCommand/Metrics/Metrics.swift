@@ -25,13 +25,13 @@ struct Metrics: Command {
             let server = try MetricsServer(listen)
             StandardError.write("mesh: metrics at http://\(server.address)/metrics\n")
             let paths = options.directories.paths
-            server.serve { try? Metrics.text(in: paths).text }
+            server.serve { try? Metrics.prometheusText(in: paths).text }
         }
         try makeOutput().emit()
     }
 
     func makeOutput() throws -> CommandOutput {
-        let (text, isWhole) = try Metrics.text(in: options.directories.paths)
+        let (text, isWhole) = try Metrics.prometheusText(in: options.directories.paths)
         guard options.json else { return CommandOutput(text: text, exitCode: isWhole ? 0 : 1) }
         let families = PrometheusText.parseFamilies(in: text).map { family in
             JSON.object([
@@ -53,7 +53,7 @@ struct Metrics: Command {
     }
 
     /// Returns the metrics of the host and all its instances in Prometheus format, and whether every instance answered.
-    static func text(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
+    static func prometheusText(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []

@@ -30,7 +30,7 @@ struct NodeStatusCommand: Command {
             text: options.json ? "\(NodeStatusCommand.json(status))\n" : NodeStatusCommand.text(status))
     }
 
-    private static func counts(_ status: NodeStatus) -> KeyValuePairs<String, UInt64> {
+    private static func namedCounters(_ status: NodeStatus) -> KeyValuePairs<String, UInt64> {
         [
             "registrations": status.registrations, "subscriptions": status.subscriptions,
             "announcements": status.announcements, "tombstones": status.tombstones,
@@ -41,7 +41,7 @@ struct NodeStatusCommand: Command {
     private static func text(_ status: NodeStatus) -> String {
         var table = Table(["NODE", ">COUNT"])
         table.addRow(["process", "\(status.processID)"])
-        for (name, count) in counts(status) { table.addRow([name, "\(count)"]) }
+        for (name, count) in namedCounters(status) { table.addRow([name, "\(count)"]) }
         let problem = status.configurationProblem
         let internet = status.internet?.summaryLine ?? ""
         return table.text + internet
@@ -49,7 +49,7 @@ struct NodeStatusCommand: Command {
     }
 
     private static func json(_ status: NodeStatus) -> JSON {
-        let members = counts(status).map { JSON.Member(key: $0.key, value: .number("\($0.value)")) }
+        let members = namedCounters(status).map { JSON.Member(key: $0.key, value: .number("\($0.value)")) }
         return JSON.object(members).addingMembers([
             "running": .bool(true), "pid": .number(Int(status.processID)),
             "configuration_problem": .text(status.configurationProblem),

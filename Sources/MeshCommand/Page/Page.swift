@@ -23,7 +23,7 @@ struct Page: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        let (listener, port) = try listen()
+        let (listener, port) = try openListener()
         let isJSON = options.json
         let access = try StatusPageAuthenticator { word, isFirst in
             let address = "http://127.0.0.1:\(port)/\(word)"
@@ -44,7 +44,7 @@ struct Page: ParsableCommand {
         HTTPServer(listener: listener).serveRequests { request, _ in site.respond(to: request) }
     }
 
-    private func listen() throws(CommandError) -> (listener: Int32, port: UInt16) {
+    private func openListener() throws(CommandError) -> (listener: Int32, port: UInt16) {
         guard let (listener, boundPort) = Socket.listening(onPort: port ?? 0, isLoopback: true) else {
             throw CommandError(
                 "cannot listen on 127.0.0.1:\(port ?? 0): \(errorText(errno))",

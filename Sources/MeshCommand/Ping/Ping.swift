@@ -56,7 +56,7 @@ struct Ping: Command {
                 askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)
             for (index, result) in answers.enumerated() {
                 if reports.count <= index { reports.append(PingReport(askers[index].0, askers[index].1)) }
-                reports[index].add(result)
+                reports[index].addPingResult(result)
             }
         }
         let reached: [Int] = reports.indices.filter { reports[$0].isReached }
@@ -70,7 +70,7 @@ struct Ping: Command {
                 "no workload that runs here calls \(target), or is called by it",
                 fix: "see mesh status for running workloads, and mesh explain for permissions")
         }
-        let exitCode = reports.map(\.exitCode).min { Ping.rank($0) < Ping.rank($1) } ?? 1
+        let exitCode = reports.map(\.exitCode).min { Ping.severityRank($0) < Ping.severityRank($1) } ?? 1
         if options.json {
             let list = JSON.list(reports.map(\.json))
             return CommandOutput(text: "\(JSON.object(["pings": list]))\n", exitCode: exitCode)
@@ -90,7 +90,7 @@ struct Ping: Command {
     }
 
     /// Ranks exit codes so that the worst outcome sorts first.
-    private static func rank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
+    private static func severityRank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
 
     /// Returns the target's `NAMESPACE/NAME`, defaulting to the instance's namespace, or nil if the name is invalid.
     private func qualifiedTarget(as instance: Instance) -> String? {

@@ -20,7 +20,7 @@ struct PingReport {
         self.target = target
     }
 
-    mutating func add(_ result: Result<AdminAnswer, AdminFailure>) {
+    mutating func addPingResult(_ result: Result<AdminAnswer, AdminFailure>) {
         switch result {
         case .success(let answer) where answer.isOK:
             told = answer.json ?? .null
@@ -59,7 +59,7 @@ struct PingReport {
         let session = told["session"]
         facts.addRow([
             "path",
-            paths.text(
+            paths.pathDescription(
                 session["path"].text, told["endpoint"].text, obstacle: session["obstacle"].text,
                 isOwnCall: session["dialled_by"].text == "self"),
         ])
@@ -105,14 +105,14 @@ struct PingReport {
             "INSTANCE", "HOST", "ZONE", "VERSION", ">ROUND TRIP", ">ANSWERS IN", ">FLOWS", ">FAILED",
             "LEFT OUT",
         ])
-        func time(_ json: JSON) -> String {
+        func millisecondsText(_ json: JSON) -> String {
             json.integer.map { HumanReadable.milliseconds(microseconds: $0) + " ms" } ?? "-"
         }
         for one in connected + others {
             table.addRow([
                 String((one["instance"].text ?? "?").prefix(8)), one["host"].text ?? "-",
-                one["zone"].text ?? "-", one["version"].text ?? "-", time(one["round_trip_us"]),
-                time(one["latency_us"]), one["taken"].integer.map(String.init) ?? "-",
+                one["zone"].text ?? "-", one["version"].text ?? "-", millisecondsText(one["round_trip_us"]),
+                millisecondsText(one["latency_us"]), one["taken"].integer.map(String.init) ?? "-",
                 one["failures"].integer.map(String.init) ?? "-",
                 (one["left_out"].text ?? one["why"].text).map { "it \($0)" } ?? "",
             ])

@@ -24,7 +24,7 @@ struct SessionPathFormatter {
     /// - Parameters:
     ///   - path: the kind of path that the sidecar reports, or nil from a sidecar of an earlier version.
     ///   - obstacle: the reason why the path isn't direct.
-    func text(_ path: String?, _ endpoint: String?, obstacle: String?, isOwnCall: Bool) -> String {
+    func pathDescription(_ path: String?, _ endpoint: String?, obstacle: String?, isOwnCall: Bool) -> String {
         let place = endpoint ?? "?"
         let reason = obstacle.map { ", since \($0)" } ?? ""
         switch path {

@@ -20,7 +20,7 @@ struct DomainOverview {
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
         for (slot, host, claim) in assignments where !slot.workload.isHiddenFromListings(except: intruders) {
-            workloads.addRow([slot.description, host.hostStatus.host, DomainOverview.state(claim, host)])
+            workloads.addRow([slot.description, host.hostStatus.host, DomainOverview.stateText(claim, host)])
         }
         for work in unassignedWorkloads {
             workloads.addRow([work.workload.description, work.home.isEmpty ? "-" : work.home, "waits"])
@@ -64,7 +64,7 @@ struct DomainOverview {
             .sorted { ($0.0, $0.1.hostStatus.host) < ($1.0, $1.1.hostStatus.host) }
     }
 
-    private static func state(_ claim: HostStatus.Assignment, _ host: DomainHosts.Host) -> String {
+    private static func stateText(_ claim: HostStatus.Assignment, _ host: DomainHosts.Host) -> String {
         guard host.isAlive else { return "host doesn't answer" }
         return switch claim.standing {
         case .starting: "starting"
@@ -82,7 +82,7 @@ struct DomainOverview {
                         "workload": .text(slot.workload.description),
                         "instance": .number(Int(slot.number) + 1),
                         "host": .text(host.hostStatus.host),
-                        "state": .text(DomainOverview.state(claim, host)),
+                        "state": .text(DomainOverview.stateText(claim, host)),
                     ])
                 }),
             "waiting": .list(waiting.map(\.json)),

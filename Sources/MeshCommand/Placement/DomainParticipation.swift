@@ -27,12 +27,12 @@ enum DomainParticipation {
                 try runner.listInstances().allSatisfy { $0.process == 0 && $0.state != .waiting }
             }
         }
-        if takesPart || isDismissed { try terminateCarriers(runner.paths) }
+        if takesPart || isDismissed { try terminateAgentWorkloads(runner.paths) }
     }
 
     /// Terminates the internal workloads that carry the host agent's traffic, and waits up to 20 seconds for them to exit. The
     /// agent exits with them, as it isn't needed outside a domain.
-    private static func terminateCarriers(_ paths: MeshPaths) throws(CommandError) {
+    private static func terminateAgentWorkloads(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.all(in: paths).filter {
                 HostAgentSocketProvider.isHelperWorkload($0.workload)
@@ -47,7 +47,7 @@ enum DomainParticipation {
 
     /// Restarts the waiting instances after a certificate renewal. They failed for lack of a certificate, and would otherwise
     /// back off for up to a minute.
-    static func resume(_ directories: DirectoryOptions) throws(CommandError) {
+    static func resumeAfterRenewal(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()
             where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {

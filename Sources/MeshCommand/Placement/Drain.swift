@@ -83,7 +83,7 @@ struct Drain: Command {
                 + "service, add to its volumes: - NAME:\(files.directory)"
             UserNotices.send(Table.sanitized(line) + "\n")
         }
-        var answer = try HostStatusLookup.set(host, .drained, options)
+        var answer = try HostStatusLookup.setSchedulingStatus(host, .drained, options)
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
             try HostStatusLookup.isAlive(host, hosts)
@@ -93,7 +93,7 @@ struct Drain: Command {
         }
         failures +=
             try waitForWorkloadsToLeave(hosts) + localWorkloadMessages(hosts) + remainingDataMessages(hosts)
-        let warnings = try before.map { try dataLeftBehind(since: $0, hosts) } ?? []
+        let warnings = try before.map { try leftBehindDataWarnings(since: $0, hosts) } ?? []
         answer.warning = (warnings + failures).map { Table.sanitized($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
@@ -110,7 +110,9 @@ struct Drain: Command {
         let stopped: [VolumeGroup] = try hosts.volumeGroups().filter {
             $0.home == host && $0.members.allSatisfy(\.isStopped)
         }
-        return Set(stopped.map(\.namespace)).filter { KnownProjects(paths).notes(on: $0).isEjected }
+        return Set(stopped.map(\.namespace)).filter {
+            KnownProjects(paths).localMetadata(ofNamespace: $0).isEjected
+        }
     }
 
     /// Waits until all instances that can move have left the host.
@@ -179,7 +181,7 @@ struct Drain: Command {
     /// Returns warnings about data that didn't move with its workload.
     ///
     /// - Parameter before: the host's status before the drain.
-    private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
+    private func leftBehindDataWarnings(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
         let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
             try HostStatusLookup.assignedWorkloads(of: host, hosts))
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }

@@ -19,7 +19,9 @@ struct Cordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func makeOutput() throws -> CommandOutput { try HostStatusLookup.set(host, .cordoned, options) }
+    func makeOutput() throws -> CommandOutput {
+        try HostStatusLookup.setSchedulingStatus(host, .cordoned, options)
+    }
 }
 
 struct Uncordon: Command {
@@ -31,7 +33,9 @@ struct Uncordon: Command {
     @Argument(help: ArgumentHelp("Host name, as listed by mesh hosts.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func makeOutput() throws -> CommandOutput { try HostStatusLookup.set(host, .open, options) }
+    func makeOutput() throws -> CommandOutput {
+        try HostStatusLookup.setSchedulingStatus(host, .open, options)
+    }
 }
 
 struct Label: Command {
@@ -82,7 +86,9 @@ struct Label: Command {
 
 extension HostStatusLookup {
     /// Sets a host's scheduling status, and waits up to five seconds for the host to confirm it.
-    static func set(_ name: String, _ duty: HostStatus.SchedulingStatus, _ options: ReportOptions) throws
+    static func setSchedulingStatus(
+        _ name: String, _ duty: HostStatus.SchedulingStatus, _ options: ReportOptions
+    ) throws
         -> CommandOutput
     {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)

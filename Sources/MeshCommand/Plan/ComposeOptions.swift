@@ -28,8 +28,8 @@ struct ComposeOptions: ParsableArguments {
 
     @Option(help: RequestOption.projectDirectory.help, completion: .directory) var projectDirectory: String?
 
-    var value: ComposeSelection {
-        var selection = ComposeSelection(
+    var value: ComposeCommandLineOptions {
+        var selection = ComposeCommandLineOptions(
             file: file, profile: profile, envFile: envFile, projectName: projectName)
         selection.projectDirectory = projectDirectory
         return selection

@@ -46,9 +46,9 @@ struct Plan: ProjectCommand {
 }
 
 enum PlanReport {
-    static func answer(_ project: RequestedProject) throws -> CommandOutput {
+    static func makeOutput(for project: RequestedProject) throws -> CommandOutput {
         var applied: AppliedFiles = project.files
-        try applied.assignRoles(project.paths)
+        try applied.assignMountRoles(project.paths)
         applied.noteIgnoredSettings(
             isInDomain: DomainHosts.canJoinDeployments(project.paths), project.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
@@ -65,7 +65,7 @@ enum PlanReport {
                     .joined(),
                 exitCode: exitCode)
         }
-        let places = try AppliedPlacement.completePlacement(applied.workloads, on: nil).map(\.spec)
+        let places = try PlacementCompletion.completePlacement(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
@@ -76,7 +76,7 @@ enum PlanReport {
                         + " moves it") + "\n"
         }
         let limits =
-            HostLimits.notes(on: applied.workloads.map(\.configuration))
+            HostResourceLimitSupport.unenforcedLimitNotes(for: applied.workloads.map(\.configuration))
             + TakeoverReport.planNotes(for: places, project.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.sanitized($0) + "\n" }.joined() }
         return CommandOutput(text: SecretCommandRunner.masked(text), exitCode: exitCode)
@@ -86,7 +86,7 @@ enum PlanReport {
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
         ReservedNamespace.namespaceViolations(in: applied.workloads)
             + applied.workloads.compactMap { workload in
-                AppliedSchedules.timeZoneError(of: workload.configuration).map {
+                ScheduleValidation.timeZoneError(of: workload.configuration).map {
                     ConfigurationProblem(
                         file: workload.spec.source, line: 1,
                         ConfigurationError("\(workload.configuration.workload): \($0.what)", fix: $0.fix))
@@ -137,7 +137,7 @@ enum PlanReport {
             var table = Table([">LINE", "KEY", "WHAT BECOMES OF IT"])
             let own = findings.filter { $0.file == file && isShown($0) }
             for finding in own.sorted(by: { $0.line < $1.line }) {
-                table.addRow(["\(finding.line)", finding.key, wording(finding.fate)])
+                table.addRow(["\(finding.line)", finding.key, handlingDescription(finding.fate)])
             }
             text += (files.count > 1 ? Table.sanitized(file) + "\n" : "") + table.text + "\n"
         }
@@ -145,7 +145,7 @@ enum PlanReport {
             ("keys supported as written", 0), ("with differences", 1), ("without effect", 2), ("refused", 3),
         ].map {
             name, rank in
-            "\(findings.count { isShown($0) && self.rank($0.fate) == rank }) \(name)"
+            "\(findings.count { isShown($0) && self.summaryCategoryIndex($0.fate) == rank }) \(name)"
         }
         return text + counts.joined(separator: ", ") + "\n"
     }
@@ -156,7 +156,7 @@ enum PlanReport {
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)
     }
 
-    private static func rank(_ fate: ComposeKey.Handling) -> Int {
+    private static func summaryCategoryIndex(_ fate: ComposeKey.Handling) -> Int {
         switch fate {
         case .asWritten: 0
         case .otherwise: 1
@@ -165,7 +165,7 @@ enum PlanReport {
         }
     }
 
-    private static func wording(_ fate: ComposeKey.Handling) -> String {
+    private static func handlingDescription(_ fate: ComposeKey.Handling) -> String {
         switch fate {
         case .asWritten: "as written"
         case .otherwise(let how): "otherwise: \(how)"
@@ -184,14 +184,15 @@ enum PlanReport {
                     ? $0.target.name : $0.target.description
             }
             table.addRow([
-                configuration.workload.description, list(calls), list(configuration.egress.map(\.spelling)),
-                list(configuration.publish.map(\.spelling)),
+                configuration.workload.description, abbreviatedList(calls),
+                abbreviatedList(configuration.egress.map(\.spelling)),
+                abbreviatedList(configuration.publish.map(\.spelling)),
             ])
         }
         return table.text
     }
 
-    private static func list(_ words: [String]) -> String {
+    private static func abbreviatedList(_ words: [String]) -> String {
         let most = 8
         guard !words.isEmpty else { return "-" }
         return words.prefix(most).joined(separator: " ")
@@ -208,7 +209,7 @@ enum PlanReport {
             (applied.compose?.plan.project.missing ?? []) + (applied.compose?.plan.offers ?? [])
             + problems(applied).map { FileNote($0.line, $0.error, file: $0.file) } + applied.gaps
         return .object([
-            "lines": .list(findings.map(line)),
+            "lines": .list(findings.map(findingJSON)),
             "notes": .list(
                 notes.map {
                     .object([
@@ -225,7 +226,7 @@ enum PlanReport {
                         "stopTimeoutMilliseconds": workload.compose?.stopTimeout.map {
                             .number(Int($0.milliseconds))
                         } ?? .null,
-                        "ulimits": .list(workload.spec.preparation.limits.map(limit)),
+                        "ulimits": .list(workload.spec.preparation.limits.map(limitJSON)),
                         "calls": .list(workload.configuration.calls.map { .text($0.target.description) }),
                         "accepts": .list(workload.configuration.accepts.map { .text($0.from.description) }),
                         "egress": .list(workload.configuration.egress.map { .text($0.spelling) }),
@@ -238,12 +239,12 @@ enum PlanReport {
         ])
     }
 
-    private static func limit(_ limit: PreLaunchSetup.Limit) -> JSON {
+    private static func limitJSON(_ limit: PreLaunchSetup.Limit) -> JSON {
         let ends: [JSON] = [limit.soft, limit.hard].map { $0 == .max ? .null : .number("\($0)") }
         return .object(["resource": .number(Int(limit.resource)), "soft": ends[0], "hard": ends[1]])
     }
 
-    private static func line(_ finding: ComposeFinding) -> JSON {
+    private static func findingJSON(_ finding: ComposeFinding) -> JSON {
         var what: JSON = .null
         var fix: JSON = .null
         switch finding.fate {
@@ -257,7 +258,7 @@ enum PlanReport {
         let names = ["as written", "otherwise", "without effect", "refused"]
         return .object([
             "file": .text(finding.file), "line": .number(finding.line), "key": .text(finding.key),
-            "fate": .text(names[rank(finding.fate)]), "what": what, "fix": fix,
+            "fate": .text(names[summaryCategoryIndex(finding.fate)]), "what": what, "fix": fix,
         ])
     }
 }

@@ -36,9 +36,9 @@ struct Lock: Command {
         let until = KeyFiles.nowInWholeSeconds() + duration
         draft.document.locks.removeAll { $0.pattern == pattern }
         draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
-        let known = KnownNames(paths, try Instance.all(in: paths))
+        let known = KnownWorkloadNames(paths, try Instance.all(in: paths))
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        var answer = rollout.answer(
+        var answer = rollout.makeOutput(
             "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
             notes: draft.notes,
             json: options.json)
@@ -78,7 +78,7 @@ struct Unlock: Command {
         }
         draft.document.locks.removeAll { $0.pattern == pattern }
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        return rollout.answer("unlocked \(pattern)", notes: draft.notes, json: options.json)
+        return rollout.makeOutput("unlocked \(pattern)", notes: draft.notes, json: options.json)
     }
 }
 

@@ -38,13 +38,13 @@ struct PolicyApply: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         var file = try PolicyFileArgument.compile(source.file, paths)
-        if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
+        if let problem = try RequestRuleSupport.unsupportedRulesMessage(for: file.rules, paths) {
             throw CommandError(problem + "; nothing was changed", fix: RequestRuleSupport.fix)
         }
         if dry {
-            return try PolicyChanges(to: file, paths, replaces: replace).answer(json: options.json)
+            return try PolicyChanges(to: file, paths, replaces: replace).makeOutput(json: options.json)
         }
-        var notes: [String] = try file.inherit(paths, replaces: replace)
+        var notes: [String] = try file.inheritFromCurrentPolicy(paths, replaces: replace)
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
             throw CommandError("there are no conflicting policies on this host", fix: "omit --settle")
@@ -52,10 +52,10 @@ struct PolicyApply: Command {
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)
         // Check support again, because a sidecar may not have responded to the first check, or may have started since.
-        if let problem = try RequestRuleSupport.problem(with: file.rules, paths) {
+        if let problem = try RequestRuleSupport.unsupportedRulesMessage(for: file.rules, paths) {
             throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
         }
-        return rollout.answer("signed and applied \(source.file)", notes: notes, json: options.json)
+        return rollout.makeOutput("signed and applied \(source.file)", notes: notes, json: options.json)
     }
 }
 
@@ -64,13 +64,15 @@ extension CompiledPolicyFile {
     ///
     /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
     /// - Returns: notes about the entries that were kept.
-    mutating func inherit(_ paths: MeshPaths, replaces: Bool) throws(CommandError) -> [String] {
+    mutating func inheritFromCurrentPolicy(_ paths: MeshPaths, replaces: Bool) throws(CommandError)
+        -> [String]
+    {
         guard let current = PolicyDocument.merged(try StoredPolicies.allPolicies(paths)) else { return [] }
-        guard replaces else { return carryOver(from: current, at: KeyFiles.nowInWholeSeconds()) }
+        guard replaces else { return carryOverEntries(from: current, at: KeyFiles.nowInWholeSeconds()) }
         let now: WallTime = KeyFiles.nowInWholeSeconds()
         let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths).filter {
             $0.mayHaveGuests(at: now)
         }
-        return keepCancellations(of: tokens, from: current)
+        return keepTokenRevocations(of: tokens, from: current)
     }
 }

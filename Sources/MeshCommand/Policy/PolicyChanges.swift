@@ -41,7 +41,7 @@ struct PolicyChanges {
     ) throws(CommandError) {
         let current = try StoredPolicies.currentPolicy(paths)
         var file = given
-        _ = try file.inherit(paths, replaces: replaces)
+        _ = try file.inheritFromCurrentPolicy(paths, replaces: replaces)
         let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.placeholderDomainID
         try self.init(
             from: current,
@@ -68,7 +68,7 @@ struct PolicyChanges {
         let before = current.map(CompiledPolicy.init)
         let after = compiled
         let now = PolicyClockReadings(KeyFiles.nowInWholeSeconds())
-        simulatePairs(before, after, now)
+        simulateWorkloadPairs(before, after, now)
         simulateLiveFlows(instances, after, now)
     }
 
@@ -80,14 +80,14 @@ struct PolicyChanges {
 
     /// Returns whether `workload` declares `port` as HTTP, so that its requests are inspected. Returns nil if the workload
     /// doesn't run here.
-    func isInspected(_ port: ServicePort, of workload: WorkloadName) -> Bool? {
+    func isDeclaredHTTP(_ port: ServicePort, of workload: WorkloadName) -> Bool? {
         configurations.first { $0.workload == workload }?.isHTTP(port)
     }
 
     private static var placeholderDomainID: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
 
     /// Returns whether the policy allows the flow, and the deciding rule. A missing policy, or one in audit mode, denies nothing.
-    private static func allows(
+    private static func evaluateFlow(
         _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyClockReadings
     ) -> (Bool, rule: String?) {
         guard let policy else { return (true, nil) }
@@ -95,13 +95,13 @@ struct PolicyChanges {
         return (verdict.isAllowed || policy.document.mode == .audit, verdict.rule)
     }
 
-    private mutating func simulatePairs(
+    private mutating func simulateWorkloadPairs(
         _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyClockReadings
     ) {
         for question in permittedFlowQueries(among: configurations) + publishedPortQueries(of: configurations)
         {
-            let (wasAllowed, _) = PolicyChanges.allows(before, question, now)
-            let (isAllowed, rule) = PolicyChanges.allows(after, question, now)
+            let (wasAllowed, _) = PolicyChanges.evaluateFlow(before, question, now)
+            let (isAllowed, rule) = PolicyChanges.evaluateFlow(after, question, now)
             guard wasAllowed != isAllowed else { continue }
             pairs.append(
                 VerdictChange(
@@ -117,7 +117,8 @@ struct PolicyChanges {
         var permitted: [PolicyQuery] = []
         for caller in configurations {
             for callee in configurations {
-                for port in callee.serves where DecisionPreview.permits(caller, callee, port) {
+                for port in callee.serves
+                where DecisionPreview.configsPermitFlow(from: caller, to: callee, port: port) {
                     guard seen.insert("\(caller.workload) \(callee.workload) \(port)").inserted else {
                         continue
                     }
@@ -152,7 +153,7 @@ struct PolicyChanges {
         for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
             // Count each flow once by its id. A flow from outside has no id, but only one end reports it.
             guard flow.id.isEmpty || seen.insert(flow.id).inserted,
-                let question = question(of: flow, at: instance)
+                let question = policyQuery(for: flow, at: instance)
             else { continue }
             liveFlows += 1
             let verdict = after.verdict(question, at: now)
@@ -161,17 +162,17 @@ struct PolicyChanges {
     }
 
     /// Returns the policy query for a live flow, or nil if the flow leaves the mesh or its record has no port.
-    private func question(of flow: FlowRecordJSON, at instance: Instance) -> PolicyQuery? {
-        guard let to = subjects.subject(of: flow.json["dst"]), let port = flow.port else { return nil }
-        if let from = subjects.subject(of: flow.json["src"]) {
+    private func policyQuery(for flow: FlowRecordJSON, at instance: Instance) -> PolicyQuery? {
+        guard let to = subjects.subject(ofFlowEnd: flow.json["dst"]), let port = flow.port else { return nil }
+        if let from = subjects.subject(ofFlowEnd: flow.json["src"]) {
             var question = PolicyQuery.forFlow(
-                from: from, to: to, port, isInspected: isInspected(port, of: to.workload))
+                from: from, to: to, port, isInspected: isDeclaredHTTP(port, of: to.workload))
             if flow.carriesChannels { question.channel = .any }
             return question
         }
         let outside: PolicySubject = .outside
         var question = PolicyQuery(from: outside, to: to, port: port)
-        question.isInspected = isInspected(port, of: to.workload)
+        question.isInspected = isDeclaredHTTP(port, of: to.workload)
         if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
             question.beside = [PolicyQuery(from: outside, to: PolicySubject(portRelay), port: port)]
         }
@@ -181,8 +182,8 @@ struct PolicyChanges {
 
 extension DecisionPreview {
     /// Returns whether both workloads' configurations allow a flow, ignoring certificates and policies.
-    static func permits(
-        _ caller: WorkloadConfiguration, _ callee: WorkloadConfiguration, _ port: ServicePort
+    static func configsPermitFlow(
+        from caller: WorkloadConfiguration, to callee: WorkloadConfiguration, port: ServicePort
     ) -> Bool {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
         let own = SidecarInputs(configuration: caller, standing: nil)
@@ -221,16 +222,16 @@ extension PolicyChanges {
 
     var isAudit: Bool { next.mode == .audit }
 
-    func answer(json isJSON: Bool, exitCode: Int32 = 0) -> CommandOutput {
+    func makeOutput(json isJSON: Bool, exitCode: Int32 = 0) -> CommandOutput {
         CommandOutput(text: isJSON ? "\(json)\n" : text, exitCode: exitCode)
     }
 
     private var ruleChanges: (added: [String], removed: [String]) {
-        func rules(_ document: PolicyDocument) -> [String] {
-            document.allRules.map(PolicyText.rule)
+        func ruleTexts(_ document: PolicyDocument) -> [String] {
+            document.allRules.map(PolicyText.ruleText)
         }
-        let old = current.map { rules($0.document) } ?? []
-        let new = rules(next)
+        let old = current.map { ruleTexts($0.document) } ?? []
+        let new = ruleTexts(next)
         let olds = Set(old)
         let updates = Set(new)
         return (new.filter { !olds.contains($0) }, old.filter { !updates.contains($0) })

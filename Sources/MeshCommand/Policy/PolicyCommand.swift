@@ -37,7 +37,7 @@ struct PolicyFileArgument: ParsableArguments {
     static func compile(
         _ bytes: [UInt8], _ file: String, _ paths: MeshPaths
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
-        let ownKey = (try? PolicyKey.installed(paths))?.key.publicKey
+        let ownKey = (try? PolicyKey.loadInstalled(paths))?.key.publicKey
         return try PolicyCompiler.compile(
             bytes, file: file, trustDomain: TrustFiles.trustDomainName(paths), ownKey: ownKey,
             at: KeyFiles.nowInWholeSeconds())

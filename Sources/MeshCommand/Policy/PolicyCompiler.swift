@@ -27,7 +27,7 @@ struct CompiledPolicyFile {
     /// Carries over revocations, unexpired locks and traffic splits, so that a file doesn't remove them by omitting them.
     ///
     /// - Returns: a note for each entry that was carried over.
-    mutating func carryOver(from document: PolicyDocument, at now: WallTime) -> [String] {
+    mutating func carryOverEntries(from document: PolicyDocument, at now: WallTime) -> [String] {
         let revoked = Set(revocations.map(\.subject))
         let locked = Set(locks.map(\.pattern))
         let kept = document.revocations.filter { !revoked.contains($0.subject) }
@@ -40,7 +40,7 @@ struct CompiledPolicyFile {
     }
 
     /// Keeps the revocations of guest tokens, because a cancelled token's secret may be public.
-    mutating func keepCancellations(of tokens: [SharedGuestToken], from document: PolicyDocument)
+    mutating func keepTokenRevocations(of tokens: [SharedGuestToken], from document: PolicyDocument)
         -> [String]
     {
         let revoked: Set<PolicyRevocation.Subject> = Set(revocations.map(\.subject))
@@ -91,7 +91,9 @@ struct PolicyCompiler {
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
         try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
-            compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in try compiler.read(bytes) }
+            compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in
+                try compiler.parseFile(bytes)
+            }
             compiler.checkConsistency()
             guard compiler.problems.isEmpty else {
                 let sorted = compiler.problems.sorted { $0.line < $1.line }
@@ -114,7 +116,7 @@ struct PolicyCompiler {
         do throws(ConfigurationProblem) { try body(&self) } catch { problems.append(error) }
     }
 
-    private mutating func read(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+    private mutating func parseFile(_ bytes: [UInt8]) throws(ConfigurationProblem) {
         let root = try YAMLDocument.parse(
             bytes, atMost: Limits.policyBytesMaximum, expectedFirstLine: "mesh-policy: 1")
         guard case .mapping(let pairs) = root.content else {
@@ -159,7 +161,8 @@ struct PolicyCompiler {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
                     let number = compiler.policy.rules.count
                     compiler.add(
-                        try PolicyRuleReader(trustDomain: compiler.trustDomain).rule(item, number: number),
+                        try PolicyRuleReader(trustDomain: compiler.trustDomain).parseRule(
+                            item, number: number),
                         at: item)
                 }
             }
@@ -168,7 +171,7 @@ struct PolicyCompiler {
                 value, key, example: "{identity: shop/web}", atMost: Limits.policyRevocationsMaximum)
             for item in items {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
-                    compiler.policy.revocations.append(try compiler.revocation(item))
+                    compiler.policy.revocations.append(try compiler.parseRevocation(item))
                 }
             }
         case "locks":
@@ -176,7 +179,7 @@ struct PolicyCompiler {
                 value, key, example: "{identity: shop/web, ttl: 10m}", atMost: Limits.policyLocksMaximum)
             for item in items {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
-                    compiler.policy.locks.append(try compiler.lock(item))
+                    compiler.policy.locks.append(try compiler.parseLock(item))
                     compiler.policy.lockLines.append(item.line)
                 }
             }
@@ -243,12 +246,12 @@ extension PolicyCompiler {
             keys, "keys", example: "self", atMost: Limits.policyFreshnessKeysMaximum)
         for item in items {
             collectingErrors { (compiler) throws(ConfigurationProblem) in
-                compiler.policy.freshnessKeys.append(try compiler.freshnessKey(item))
+                compiler.policy.freshnessKeys.append(try compiler.parseFreshnessKey(item))
             }
         }
     }
 
-    private func freshnessKey(_ item: YAMLValue) throws(ConfigurationProblem) -> SigningPublicKey {
+    private func parseFreshnessKey(_ item: YAMLValue) throws(ConfigurationProblem) -> SigningPublicKey {
         let text = try ConfigurationCompiler.requireString(item, "keys")
         if text == "self" {
             guard let ownKey else {
@@ -266,7 +269,7 @@ extension PolicyCompiler {
         return key
     }
 
-    private func revocation(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyRevocation {
+    private func parseRevocation(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyRevocation {
         let kinds = ["identity", "instance", "issuer", "serial"]
         let values = try PolicyGrammar.requireMapping(
             item, knownKeys: kinds + ["reason"], context: "an entry of revoke",
@@ -282,10 +285,10 @@ extension PolicyCompiler {
         return PolicyRevocation(
             try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try PolicyGrammar.parseRevocationSubject(kind: kind, text, trustDomain: trustDomain)
-            }, reason: try reason(values["reason"]))
+            }, reason: try parseReason(values["reason"]))
     }
 
-    private func lock(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyLock {
+    private func parseLock(_ item: YAMLValue) throws(ConfigurationProblem) -> PolicyLock {
         let example = "{identity: shop/web, ttl: 10m}"
         let values = try PolicyGrammar.requireMapping(
             item, knownKeys: ["identity", "until", "ttl", "reason"], context: "an entry of locks",
@@ -309,10 +312,10 @@ extension PolicyCompiler {
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks needs either until or ttl", fix: "write \(example)")
         }
-        return PolicyLock(pattern, until: until, reason: try reason(values["reason"]))
+        return PolicyLock(pattern, until: until, reason: try parseReason(values["reason"]))
     }
 
-    private func reason(_ value: YAMLValue?) throws(ConfigurationProblem) -> String {
+    private func parseReason(_ value: YAMLValue?) throws(ConfigurationProblem) -> String {
         guard let value else { return "" }
         let text = try ConfigurationCompiler.requireString(value, "reason")
         return try value.attachingLineToErrors { () throws(ConfigurationError) in

@@ -29,6 +29,6 @@ struct PolicyDiff: Command {
             }
             changes = try PolicyChanges(of: current, paths)
         }
-        return changes.answer(json: options.json, exitCode: changes.affectsLocalWorkloads ? 3 : 0)
+        return changes.makeOutput(json: options.json, exitCode: changes.affectsLocalWorkloads ? 3 : 0)
     }
 }

@@ -19,7 +19,7 @@ struct PolicyDraft {
     /// Starts from the merger of all policies that this host holds. If there are none, starts from an empty policy that defers to
     /// the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
-        key = try PolicyKey.installed(paths)
+        key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicies.allPolicies(paths)
         document =
             PolicyDocument.merged(held)
@@ -33,7 +33,7 @@ struct PolicyDraft {
 
     /// Starts from a policy file, which replaces the current policy's content.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
-        key = try PolicyKey.installed(paths)
+        key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicies.allPolicies(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.nowInWholeSeconds())

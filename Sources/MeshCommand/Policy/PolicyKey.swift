@@ -14,7 +14,7 @@ struct PolicyKey {
     let bundle: TrustBundle
 
     /// Loads this host's policy key, and verifies its certificate against the domain's trust bundle.
-    static func installed(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
+    static func loadInstalled(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
         guard let files = try TrustFiles(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"

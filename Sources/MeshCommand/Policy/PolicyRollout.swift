@@ -47,7 +47,7 @@ struct PolicyRollout {
             places = instances.map { progress($0) }
             milliseconds = MonotonicTime.millisecondsExcludingSuspend() - start
             if places.allSatisfy(\.isDone) || milliseconds >= seconds * 1000 {
-                flowsCut = PolicyRollout.flowsCut(instances, by: policy.head)
+                flowsCut = PolicyRollout.countCutFlows(instances, by: policy.head)
                 return
             }
             usleep(5_000)
@@ -72,7 +72,7 @@ struct PolicyRollout {
 
     /// Counts the flows that the policy closed. A flow that is reported with its id counts once, even if both ends are local.
     /// Flows that a sidecar only counts are added to the total.
-    private static func flowsCut(_ instances: [Instance], by head: PolicyHead) -> Int {
+    private static func countCutFlows(_ instances: [Instance], by head: PolicyHead) -> Int {
         var ids: Set<String> = []
         var others = 0
         for change in instances.map({ $0.report["policy"]["change"] })
@@ -89,7 +89,7 @@ struct PolicyRollout {
     /// Returns the command's output about the rollout.
     ///
     /// - Parameter what: a description of the change, which starts the first line.
-    func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {
+    func makeOutput(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {
         let exitCode: Int32 = isDone && unwritten == nil ? 0 : 1
         let lost = unwritten.map {
             "mesh: cannot write \($0), so a restart of this host may lose the change; free disk space\n"

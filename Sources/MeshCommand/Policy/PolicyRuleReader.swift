@@ -19,7 +19,7 @@ struct PolicyRuleReader {
     /// Parses one rule.
     ///
     /// - Parameter number: the rule's zero-based index in its file, used to name a rule that has no name.
-    func rule(_ item: YAMLValue, number: Int) throws(ConfigurationProblem) -> PolicyRule {
+    func parseRule(_ item: YAMLValue, number: Int) throws(ConfigurationProblem) -> PolicyRule {
         let values = try PolicyGrammar.requireMapping(
             item, knownKeys: ["name", "allow", "deny"], context: "a rule", example: PolicyRuleReader.example)
         let action: PolicyRule.Action
@@ -37,7 +37,7 @@ struct PolicyRuleReader {
                 fix: "write \(PolicyRuleReader.example)")
         }
         let name = try values["name"].map { (value) throws(ConfigurationProblem) in
-            try PolicyRuleReader.name(value)
+            try PolicyRuleReader.parseRuleName(value)
         }
         var rule = PolicyRule(
             action, name: name ?? "rule-\(number + 1)", from: .anyone, to: .anyone)
@@ -45,7 +45,7 @@ struct PolicyRuleReader {
         return rule
     }
 
-    private static func name(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
+    private static func parseRuleName(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
         let text = try ConfigurationCompiler.requireString(value, "name")
         guard text.utf8.count <= Limits.policyNameBytesMaximum else {
             throw ConfigurationProblem(
@@ -60,29 +60,31 @@ struct PolicyRuleReader {
         let values = try PolicyGrammar.requireMapping(
             body, knownKeys: PolicyRuleReader.conditions, context: rule.action.name,
             example: "{from: guest/*, to: shop/*, ports: [8080]}")
-        if let value = values["from"] { rule.from = try party(value, "from") }
-        if let value = values["to"] { rule.to = try party(value, "to") }
+        if let value = values["from"] { rule.from = try parseCallerOrCallee(value, "from") }
+        if let value = values["to"] { rule.to = try parseCallerOrCallee(value, "to") }
         // Certificate conditions at the rule's top level, outside `from: {…}`, apply to the caller.
         try parseConditions(&rule.from, values)
-        if let value = values["ports"] { rule.ports = try PolicyRuleReader.ports(value) }
+        if let value = values["ports"] { rule.ports = try PolicyRuleReader.parsePorts(value) }
         if let value = values["protocol"] {
             let text = try ConfigurationCompiler.requireString(value, "protocol")
             rule.protocol = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseFlowProtocol(text)
             }
         }
-        if let value = values["topics"] { rule.topics = try PolicyRuleReader.texts(value, "topics") }
-        if let value = values["channels"] { rule.channels = try PolicyRuleReader.channels(value, values) }
+        if let value = values["topics"] { rule.topics = try PolicyRuleReader.parseStrings(value, "topics") }
+        if let value = values["channels"] {
+            rule.channels = try PolicyRuleReader.parseChannels(value, values)
+        }
         if let value = values["requests"] {
-            let texts: [String] = try PolicyRuleReader.texts(value, "requests")
+            let texts: [String] = try PolicyRuleReader.parseStrings(value, "requests")
             rule.requests = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try RequestRule.parseList(texts)
             }
         }
-        if let value = values["window"] { rule.window = try PolicyRuleReader.window(value) }
+        if let value = values["window"] { rule.window = try PolicyRuleReader.parseTimeWindow(value) }
     }
 
-    private static func channels(
+    private static func parseChannels(
         _ value: YAMLValue, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) -> [String] {
         for key in ["ports", "protocol", "topics", "requests"] where values[key] != nil {
@@ -90,7 +92,7 @@ struct PolicyRuleReader {
                 line: value.line, "a rule has both channels and \(key)",
                 fix: "write two rules: a channel has no \(key)")
         }
-        let channels = try texts(value, "channels")
+        let channels = try parseStrings(value, "channels")
         for channel in channels {
             if channel.contains("@") {
                 throw ConfigurationProblem(
@@ -111,21 +113,21 @@ struct PolicyRuleReader {
     // MARK: Callers and callees
 
     /// Parses `from` or `to`: a name pattern, a list of patterns, or a mapping that adds conditions on the certificate.
-    private func party(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem)
+    private func parseCallerOrCallee(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem)
         -> PolicyRule.WorkloadMatcher
     {
         guard case .mapping(let pairs) = value.content else {
-            return PolicyRule.WorkloadMatcher(try patterns(value, key))
+            return PolicyRule.WorkloadMatcher(try parsePatterns(value, key))
         }
         let values = try ConfigurationCompiler.valuesByUniqueKey(
             pairs, knownKeys: ["name", "labels", "version", "digest", "self"], context: key)
         var party = PolicyRule.WorkloadMatcher.anyone
-        if let value = values["name"] { party.patterns = try patterns(value, "name") }
+        if let value = values["name"] { party.patterns = try parsePatterns(value, "name") }
         try parseConditions(&party, values)
         return party
     }
 
-    private func patterns(
+    private func parsePatterns(
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [IdentityPattern] {
         var patterns: [IdentityPattern] = []
@@ -140,16 +142,18 @@ struct PolicyRuleReader {
         _ party: inout PolicyRule.WorkloadMatcher, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {
         if let value = values["labels"] {
-            let pairs = try PolicyGrammar.pairs(value, "labels")
+            let pairs = try PolicyGrammar.parseStringMapping(value, "labels")
             party.labels.merge(pairs) { _, new in new }
         }
-        if let value = values["version"] { party.versions = try PolicyRuleReader.texts(value, "version") }
+        if let value = values["version"] {
+            party.versions = try PolicyRuleReader.parseStrings(value, "version")
+        }
         if let value = values["digest"] {
             var digests: [[UInt8]] = []
             for item in try PolicyGrammar.requireOneOrMoreItems(
                 value, "digest", atMost: Limits.policyListMaximum)
             {
-                digests.append(try PolicyRuleReader.digest(item))
+                digests.append(try PolicyRuleReader.parseDigest(item))
             }
             party.executables = digests
         }
@@ -165,7 +169,7 @@ struct PolicyRuleReader {
         }
     }
 
-    private static func digest(_ item: YAMLValue) throws(ConfigurationProblem) -> [UInt8] {
+    private static func parseDigest(_ item: YAMLValue) throws(ConfigurationProblem) -> [UInt8] {
         let text = try ConfigurationCompiler.requireString(item, "digest")
         guard let digest = [UInt8](hex: text), digest.count == 32 else {
             throw ConfigurationProblem(
@@ -177,7 +181,7 @@ struct PolicyRuleReader {
 
     // MARK: Ports and time windows
 
-    private static func texts(
+    private static func parseStrings(
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [String] {
         var texts: [String] = []
@@ -187,18 +191,20 @@ struct PolicyRuleReader {
         return texts
     }
 
-    private static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
+    private static func parsePorts(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
         if case .list = value.content { return try ConfigurationCompiler.parsePorts(value) }
         return [try ConfigurationCompiler.parsePort(value)]
     }
 
-    private static func window(_ value: YAMLValue) throws(ConfigurationProblem) -> PolicyRule.TimeWindow {
+    private static func parseTimeWindow(_ value: YAMLValue) throws(ConfigurationProblem)
+        -> PolicyRule.TimeWindow
+    {
         let values = try PolicyGrammar.requireMapping(
             value, knownKeys: ["from", "until", "daily"], context: "window", example: "{daily: 22:00-06:00}")
         var window = PolicyRule.TimeWindow()
         if let value = values["from"] { window.notBefore = try PolicyGrammar.parseTime(value, "from") }
         if let value = values["until"] { window.notAfter = try PolicyGrammar.parseTime(value, "until") }
-        if let value = values["daily"] { window.daily = try daily(value) }
+        if let value = values["daily"] { window.daily = try parseDailyRange(value) }
         guard !window.isAlways else {
             throw ConfigurationProblem(
                 line: value.line, "window sets no time limit", fix: "add from, until or daily, or remove it")
@@ -207,11 +213,11 @@ struct PolicyRuleReader {
     }
 
     /// Parses a daily time range in UTC, such as `22:00-06:00`.
-    private static func daily(_ value: YAMLValue) throws(ConfigurationProblem)
+    private static func parseDailyRange(_ value: YAMLValue) throws(ConfigurationProblem)
         -> PolicyRule.TimeWindow.DailyPeriod
     {
         let ends = try ConfigurationCompiler.requireString(value, "daily")
-            .split(separator: "-", omittingEmptySubsequences: false).map(minute)
+            .split(separator: "-", omittingEmptySubsequences: false).map(parseMinuteOfDay)
         guard ends.count == 2, let start = ends[0], let end = ends[1], start != end, start < 1440 else {
             throw ConfigurationProblem(
                 line: value.line, "daily is \(value.errorDescription), which is not a valid time range",
@@ -221,7 +227,7 @@ struct PolicyRuleReader {
     }
 
     /// Parses `HH:MM` as minutes after midnight. `24:00` is accepted.
-    private static func minute(_ text: Substring) -> UInt16? {
+    private static func parseMinuteOfDay(_ text: Substring) -> UInt16? {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         guard parts.count == 2, parts.allSatisfy({ $0.count == 2 && $0.allSatisfy(\.isNumber) }),
             let hours = UInt16(parts[0]), let minutes = UInt16(parts[1]), minutes < 60,
@@ -233,7 +239,7 @@ struct PolicyRuleReader {
 
 extension PolicyGrammar {
     /// Parses a non-empty mapping from strings to strings.
-    static func pairs(
+    static func parseStringMapping(
         _ value: YAMLValue, _ key: String
     ) throws(ConfigurationProblem) -> [String: String] {
         guard case .mapping(let pairs) = value.content, !pairs.isEmpty else {

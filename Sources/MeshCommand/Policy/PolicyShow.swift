@@ -54,7 +54,7 @@ struct PolicyShow: Command {
             let stated = instance.policyHead.map { "\($0)" } ?? "none"
             head += Table.sanitized("# \(instance.workload) (\(instance.label)) reports \(stated)") + "\n"
         }
-        return CommandOutput(text: head + PolicyText.file(document), exitCode: exitCode)
+        return CommandOutput(text: head + PolicyText.fileText(document), exitCode: exitCode)
     }
 
     private func json(_ policy: SignedPolicy, _ document: PolicyDocument, _ others: [Instance]) -> JSON {
@@ -64,7 +64,7 @@ struct PolicyShow: Command {
             "key_id": .text(policy.certificate.signingKey.keyID.hex),
             "mode": .text(document.mode.name), "unmatched": .text(document.unmatched.name),
             "discover": .text(document.discovery.name),
-            "rules": .list(document.allRules.map { .text(PolicyText.rule($0)) }),
+            "rules": .list(document.allRules.map { .text(PolicyText.ruleText($0)) }),
             "revocations": .list(
                 document.revocations.map {
                     .object(["subject": .text($0.subject.description), "reason": .text($0.reason)])

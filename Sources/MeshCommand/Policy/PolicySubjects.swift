@@ -16,17 +16,17 @@ struct PolicySubjects {
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/certificates")) })
         for (instance, answer) in zip(instances, answers) {
             guard let json = (try? answer.get())?.json else { continue }
-            if let subject = PolicySubjects.subject(json["leaf"]) {
+            if let subject = PolicySubjects.subject(fromLeafCertificate: json["leaf"]) {
                 byInstance[instance.id] = subject
                 add(subject)
             }
             for peer in json["peers"].list {
-                if let subject = PolicySubjects.subject(peer["leaf"]) { add(subject) }
+                if let subject = PolicySubjects.subject(fromLeafCertificate: peer["leaf"]) { add(subject) }
             }
         }
     }
 
-    static func subject(_ leaf: JSON) -> PolicySubject? {
+    static func subject(fromLeafCertificate leaf: JSON) -> PolicySubject? {
         guard let bytes = leaf.text.flatMap({ [UInt8](hex: $0) }),
             let certificate = try? Certificate(canonical: bytes)
         else { return nil }
@@ -48,7 +48,7 @@ struct PolicySubjects {
     }
 
     /// Returns the policy subject for one end of a flow record, or nil for an end outside the mesh.
-    func subject(of end: JSON) -> PolicySubject? {
+    func subject(ofFlowEnd end: JSON) -> PolicySubject? {
         guard let text = end["identity"].text,
             let workload = (try? SPIFFEIdentity(parsing: text))?.workload
         else { return nil }

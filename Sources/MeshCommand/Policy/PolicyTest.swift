@@ -36,14 +36,14 @@ struct PolicyTest: Command {
         let paths = options.directories.paths
         let file = try PolicyFileArgument.compile(source.file, paths)
         let changes = try PolicyChanges(to: file, paths)
-        if let from, let to { return try verdict(from, to, changes) }
+        if let from, let to { return try verdictOutput(from: from, to: to, changes) }
         let exitCode: Int32 = changes.lost.isEmpty || changes.isAudit ? 0 : 3
-        var answer = changes.answer(json: options.json, exitCode: exitCode)
+        var answer = changes.makeOutput(json: options.json, exitCode: exitCode)
         if !options.json { answer.text = "\(source.file) is valid\n" + answer.text }
         return answer
     }
 
-    private func verdict(_ from: String, _ to: String, _ changes: PolicyChanges) throws -> CommandOutput {
+    private func verdictOutput(from: String, to: String, _ changes: PolicyChanges) throws -> CommandOutput {
         let caller = try WorkloadName(argument: from)
         guard
             case .workload(let callee, let port) = try ExplainDestination(
@@ -60,7 +60,7 @@ struct PolicyTest: Command {
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuery.forFlow(
-                    from: own, to: other, port, isInspected: changes.isInspected(port, of: callee))
+                    from: own, to: other, port, isInspected: changes.isDeclaredHTTP(port, of: callee))
                 let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.nowInWholeSeconds()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }

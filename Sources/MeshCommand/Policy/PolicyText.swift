@@ -10,7 +10,7 @@ import SidecarProtocol
 import Workloads
 
 enum PolicyText {
-    static func file(_ document: PolicyDocument) -> String {
+    static func fileText(_ document: PolicyDocument) -> String {
         let keys = document.freshnessKeys.map(\.bytes.hex)
         return """
             mesh-policy: 1
@@ -19,71 +19,73 @@ enum PolicyText {
 
             """ + (document.discovery == .configs ? "" : "discover: \(document.discovery.name)\n")
                 + (keys.isEmpty ? "" : "freshness: {keys: [\(keys.joined(separator: ", "))]}\n")
-                + list("rules", document.allRules.map(rule))
-                + list("revoke", document.revocations.map(revocation))
-                + list("locks", document.locks.map(lock))
+                + yamlList("rules", document.allRules.map(ruleText))
+                + yamlList("revoke", document.revocations.map(revocationText))
+                + yamlList("locks", document.locks.map(lockText))
                 + document.splits.map { "# mesh policy split \($0.workload) \($0.argumentText)\n" }.joined()
     }
 
-    private static func list(_ key: String, _ entries: [String]) -> String {
+    private static func yamlList(_ key: String, _ entries: [String]) -> String {
         entries.isEmpty ? "" : "\(key):\n" + entries.map { "  - \($0)\n" }.joined()
     }
 
-    static func rule(_ rule: PolicyRule) -> String {
+    static func ruleText(_ rule: PolicyRule) -> String {
         var conditions: [String] = []
-        if rule.from != .anyone { conditions.append("from: \(party(rule.from))") }
-        if rule.to != .anyone { conditions.append("to: \(party(rule.to))") }
+        if rule.from != .anyone { conditions.append("from: \(partyText(rule.from))") }
+        if rule.to != .anyone { conditions.append("to: \(partyText(rule.to))") }
         if let ports = rule.ports {
             conditions.append("ports: [\(ports.map(String.init).joined(separator: ", "))]")
         }
         if let named = rule.protocol { conditions.append("protocol: \(named)") }
-        if let topics = rule.topics { conditions.append("topics: \(texts(topics))") }
-        if let channels = rule.channels { conditions.append("channels: \(texts(channels))") }
+        if let topics = rule.topics { conditions.append("topics: \(yamlScalarOrList(topics))") }
+        if let channels = rule.channels { conditions.append("channels: \(yamlScalarOrList(channels))") }
         if let requests = rule.requests {
-            conditions.append("requests: \(texts(requests.map(\.description)))")
+            conditions.append("requests: \(yamlScalarOrList(requests.map(\.description)))")
         }
-        if !rule.window.isAlways { conditions.append("window: \(window(rule.window))") }
+        if !rule.window.isAlways { conditions.append("window: \(timeWindowText(rule.window))") }
         return "{name: \(ConfigYAMLWriter.scalarText(rule.name)), \(rule.action.name): "
             + "{\(conditions.joined(separator: ", "))}}"
     }
 
-    private static func party(_ party: PolicyRule.WorkloadMatcher) -> String {
-        let names = texts(party.patterns.map(\.description))
+    private static func partyText(_ party: PolicyRule.WorkloadMatcher) -> String {
+        let names = yamlScalarOrList(party.patterns.map(\.description))
         var conditions: [String] = []
         if !party.labels.isEmpty {
             let labels = party.labels.sorted { $0.key < $1.key }
                 .map { "\(ConfigYAMLWriter.scalarText($0.key)): \(ConfigYAMLWriter.scalarText($0.value))" }
             conditions.append("labels: {\(labels.joined(separator: ", "))}")
         }
-        if let versions = party.versions { conditions.append("version: \(texts(versions))") }
-        if let digests = party.executables { conditions.append("digest: \(texts(digests.map(\.hex)))") }
+        if let versions = party.versions { conditions.append("version: \(yamlScalarOrList(versions))") }
+        if let digests = party.executables {
+            conditions.append("digest: \(yamlScalarOrList(digests.map(\.hex)))")
+        }
         if party.believesOwnWord { conditions.append("self: true") }
         guard !conditions.isEmpty else { return names }
         return "{name: \(names), \(conditions.joined(separator: ", "))}"
     }
 
-    private static func texts(_ texts: [String]) -> String {
+    private static func yamlScalarOrList(_ texts: [String]) -> String {
         texts.count == 1
             ? ConfigYAMLWriter.scalarText(texts[0])
             : "[\(texts.map(ConfigYAMLWriter.scalarText).joined(separator: ", "))]"
     }
 
-    private static func window(_ window: PolicyRule.TimeWindow) -> String {
+    private static func timeWindowText(_ window: PolicyRule.TimeWindow) -> String {
         var parts: [String] = []
-        if let start = window.notBefore { parts.append("from: \(time(start))") }
-        if let end = window.notAfter { parts.append("until: \(time(end))") }
+        if let start = window.notBefore { parts.append("from: \(quotedTime(start))") }
+        if let end = window.notAfter { parts.append("until: \(quotedTime(end))") }
         if let daily = window.daily {
-            parts.append("daily: \"\(minute(daily.start))-\(minute(daily.end))\"")
+            parts.append("daily: \"\(timeOfDayText(daily.start))-\(timeOfDayText(daily.end))\"")
         }
         return "{\(parts.joined(separator: ", "))}"
     }
 
-    private static func minute(_ minute: UInt16) -> String {
-        func two(_ value: UInt16) -> String { value < 10 ? "0\(value)" : "\(value)" }
-        return "\(two(minute / 60)):\(two(minute % 60))"
+    private static func timeOfDayText(_ minute: UInt16) -> String {
+        func twoDigits(_ value: UInt16) -> String { value < 10 ? "0\(value)" : "\(value)" }
+        return "\(twoDigits(minute / 60)):\(twoDigits(minute % 60))"
     }
 
-    private static func revocation(_ revocation: PolicyRevocation) -> String {
+    private static func revocationText(_ revocation: PolicyRevocation) -> String {
         let subject =
             switch revocation.subject {
             case .identity(let name): "identity: \(name)"
@@ -91,18 +93,20 @@ enum PolicyText {
             case .issuer(let keyID): "issuer: \(ConfigYAMLWriter.scalarText(keyID.hex))"
             case .serial(let serial): "serial: \(serial)"
             }
-        return "{\(subject)\(reason(revocation.reason))}"
+        return "{\(subject)\(reasonSuffix(revocation.reason))}"
     }
 
-    private static func lock(_ lock: PolicyLock) -> String {
-        "{identity: \(ConfigYAMLWriter.scalarText(lock.pattern.description)), until: \(time(lock.until))"
-            + "\(reason(lock.reason))}"
+    private static func lockText(_ lock: PolicyLock) -> String {
+        "{identity: \(ConfigYAMLWriter.scalarText(lock.pattern.description)), until: \(quotedTime(lock.until))"
+            + "\(reasonSuffix(lock.reason))}"
     }
 
-    private static func reason(_ text: String) -> String {
+    private static func reasonSuffix(_ text: String) -> String {
         text.isEmpty ? "" : ", reason: \(ConfigYAMLWriter.scalarText(text))"
     }
 
     /// Formats a time in quotes, so that other YAML parsers don't convert it to their own timestamp type.
-    static func time(_ time: WallTime) -> String { "\"\(WallTime.rfc3339(seconds: Int(time.seconds)))\"" }
+    static func quotedTime(_ time: WallTime) -> String {
+        "\"\(WallTime.rfc3339(seconds: Int(time.seconds)))\""
+    }
 }

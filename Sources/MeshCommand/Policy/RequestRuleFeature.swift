@@ -12,14 +12,14 @@ enum RequestRuleFeature {
     case origins
 
     /// Names the other hosts that lack the feature.
-    func hostsWithout(_ paths: MeshPaths) throws(CommandError) -> [String] {
+    func hostsLackingFeature(_ paths: MeshPaths) throws(CommandError) -> [String] {
         try KnownHosts.readSavedHosts(paths).values
             .filter { !$0.isOwn && !(self == .origins ? $0.readsWideSyntax : $0.enforcesRequestRules) }
             .map { "host \($0.name)" }
     }
 
     /// Names the running sidecars that lack the feature.
-    func sidecarsWithout(_ instances: [Instance]) -> [String] {
+    func sidecarsLackingFeature(_ instances: [Instance]) -> [String] {
         let key: String = self == .origins ? "knows_origins" : "enforces_request_rules"
         return instances.filter { (try? $0.status.get()) != nil && $0.report[key].bool != true }
             .map { "the sidecar of \($0.workload)" }

@@ -10,7 +10,9 @@ enum RequestRuleSupport {
     static let fix: String = "run mesh upgrade, or remove the rules with requests"
 
     /// Returns a message that names the hosts and local sidecars that would ignore these rules, or nil if there are none.
-    static func problem(with rules: [PolicyRule], _ paths: MeshPaths, instances: [Instance]? = nil)
+    static func unsupportedRulesMessage(
+        for rules: [PolicyRule], _ paths: MeshPaths, instances: [Instance]? = nil
+    )
         throws(CommandError) -> String?
     {
         guard rules.contains(where: { $0.kind == .requests }) else { return nil }
@@ -18,7 +20,9 @@ enum RequestRuleSupport {
         let needsOrigins: Bool = isWide || restrictsProxiedClients(rules)
         let feature: RequestRuleFeature = needsOrigins ? .origins : .policyRules
         let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
-        let names: [String] = Set(try feature.hostsWithout(paths) + feature.sidecarsWithout(local)).sorted()
+        let names: [String] = Set(
+            try feature.hostsLackingFeature(paths) + feature.sidecarsLackingFeature(local)
+        ).sorted()
         let lack: String =
             isWide
             ? "can't read a policy with wildcard segments or extension methods"
@@ -30,13 +34,13 @@ enum RequestRuleSupport {
     /// Returns whether the rules restrict outside clients' requests and also allow flows from the gateway or the sites. In the
     /// build of commit fbf1f80b, such a flow rule overrides the request rules.
     private static func restrictsProxiedClients(_ rules: [PolicyRule]) -> Bool {
-        func allows(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
+        func hasAllowRule(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
             rules.contains { rule in
                 rule.action == .allow && rule.kind == kind
                     && rule.from.patterns.contains { $0.matches(caller) }
             }
         }
-        return allows(.requests, from: .outsideClients)
-            && (allows(.flows, from: .gateway) || allows(.flows, from: .sites))
+        return hasAllowRule(.requests, from: .outsideClients)
+            && (hasAllowRule(.flows, from: .gateway) || hasAllowRule(.flows, from: .sites))
     }
 }

@@ -9,7 +9,7 @@ protocol ProjectCommand: Command {
 extension ProjectCommand {
     func validate() throws { try request.validate() }
 
-    func makeOutput() throws -> CommandOutput { try request.answer() }
+    func makeOutput() throws -> CommandOutput { try request.runLocally() }
 
     func run() throws { try request.perform() }
 }

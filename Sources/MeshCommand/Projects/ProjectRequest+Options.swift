@@ -69,10 +69,12 @@ extension ProjectRequest {
     func withLocalValues() throws -> ProjectRequest {
         var request: ProjectRequest = self
         let own: [String: String] = ProcessEnvironment.environment()
-        func complete(_ variables: [String]) -> [String] {
+        func withInheritedValues(_ variables: [String]) -> [String] {
             variables.compactMap { name in name.contains("=") ? name : own[name].map { "\(name)=\($0)" } }
         }
-        let saved: [String] = try values(.envFromFile).flatMap { try ProjectRequest.variables(in: $0, own) }
+        let saved: [String] = try values(.envFromFile).flatMap {
+            try ProjectRequest.readEnvFile(at: $0, environment: own)
+        }
         let isRemote: Bool = try SSHHost.fromEnvironment() != nil
         if isRemote { try values(.volume).forEach(ProjectRequest.rejectWritableBind) }
         let volumes: [String] = values(.volume).map { text in
@@ -80,11 +82,11 @@ extension ProjectRequest {
             return LogicalPath.absolute(String(text[..<colon])) + text[colon...]
         }
         request.set([
-            .env: complete(saved + values(.env)), .envFromFile: [], .volume: volumes,
-            .buildArg: complete(values(.buildArg)),
+            .env: withInheritedValues(saved + values(.env)), .envFromFile: [], .volume: volumes,
+            .buildArg: withInheritedValues(values(.buildArg)),
         ])
         if has(.compose), [.apply, .down, .run, .kill].contains(verb),
-            let text = ComposeEnvironment.commandVariables(selection)["COMPOSE_REMOVE_ORPHANS"],
+            let text = ComposeEnvironment.projectSelectionVariables(selection)["COMPOSE_REMOVE_ORPHANS"],
             text.lowercased() == "y" || ComposeEnvironment.parseBool(text) == true
         {
             request.set([.removeOrphans: true])
@@ -105,12 +107,14 @@ extension ProjectRequest {
             exitCode: ExecSession.ownFailure)
     }
 
-    private static func variables(in path: String, _ own: [String: String]) throws(CommandError) -> [String] {
+    private static func readEnvFile(at path: String, environment own: [String: String]) throws(CommandError)
+        -> [String]
+    {
         do throws(FileNote) {
-            guard let text = try ComposeDirectory.readEnvFile(path) else {
+            guard let text = try ComposeProjectFiles.readEnvFile(path) else {
                 throw FileNote(1, "cannot read the file", fix: "check its name and permissions")
             }
-            return try DotEnv.read(text, outer: { own[$0] }).map { variable in
+            return try DotEnv.parse(text, outer: { own[$0] }).map { variable in
                 variable.name + (variable.value.map { "=" + $0 } ?? "")
             }
         } catch {
@@ -122,8 +126,8 @@ extension ProjectRequest {
     // MARK: Settings for the compose reader and the planner
 
     /// The project selection, plus the compose keys that command-line options override.
-    var selectionWithOverrides: ComposeSelection {
-        var full: ComposeSelection = selection
+    var selectionWithOverrides: ComposeCommandLineOptions {
+        var full: ComposeCommandLineOptions = selection
         full.overrides.namedServices = services
         for case (let service, let count)? in values(.scale).map(ProjectRequest.parseScale) {
             full.overrides.counts[service] = count
@@ -134,7 +138,7 @@ extension ProjectRequest {
         (full.overrides.buildArguments, full.overrides.buildAgents) = (values(.buildArg), values(.ssh))
         (full.overrides.ignoresBuildCache, full.overrides.proxyVariables) = (has(.noCache), values(.proxy))
         guard verb == .run else { return full }
-        var run = ComposeOverrides.Run(service: String(services[0].split(separator: "/").last ?? ""))
+        var run = ComposeOverrides.RunOptions(service: String(services[0].split(separator: "/").last ?? ""))
         (run.environment, run.volumes, run.droppedCapabilities) = (
             values(.env), values(.volume), values(.capDrop)
         )

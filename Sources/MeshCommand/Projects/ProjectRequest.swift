@@ -18,7 +18,7 @@ struct ProjectRequest {
     /// The values of each option that was given. A flag has an empty array.
     var options: [RequestOption: [String]] = [:]
     var files: [String] = []
-    @Boxed var selection = ComposeSelection()
+    @Boxed var selection = ComposeCommandLineOptions()
     var directories = MeshDirectories()
     var services: [String] = []
     /// The program and arguments of `mesh run`.
@@ -52,14 +52,14 @@ struct ProjectRequest {
         for (option, texts) in values { options[option] = texts.isEmpty ? nil : texts }
     }
 
-    /// Removes the options that select the project, and returns them as a `ComposeSelection`.
-    mutating func extractSelection() throws(CommandError) -> ComposeSelection {
+    /// Removes the options that select the project, and returns them as a `ComposeCommandLineOptions`.
+    mutating func extractSelection() throws(CommandError) -> ComposeCommandLineOptions {
         guard !values(.file).contains("-") else {
             throw CommandError(
                 "-f - isn't supported, since mesh reads a project's files more than once",
                 fix: "write the input to a file")
         }
-        var chosen = ComposeSelection(
+        var chosen = ComposeCommandLineOptions(
             file: values(.file), profile: values(.profile), envFile: values(.envFile),
             projectName: value(.projectName))
         chosen.projectDirectory = value(.projectDirectory)
@@ -68,7 +68,7 @@ struct ProjectRequest {
     }
 
     /// Reads the compose project without running the commands that produce its secrets.
-    func readCompose() throws -> AppliedCompose {
+    func readCompose() throws -> LoadedComposeProject {
         let files = try AppliedFiles(
             [], trustDomain: nil, selection: selectionWithOverrides, directories: paths, isForOtherHost: true)
         guard let compose = files.compose else {
@@ -83,7 +83,7 @@ struct ProjectRequest {
     /// - Parameter words: the original command-line arguments, which a remote host on release 0.3.0 needs.
     func perform(words: [String] = []) throws {
         let request: ProjectRequest = try withLocalValues()
-        if has(.noInput) { ProjectRequest.closeInput() }
+        if has(.noInput) { ProjectRequest.redirectStdinToNull() }
         if let host = try SSHHost.fromEnvironment() {
             return try RemoteCommand(host: host, words: words).run(request)
         }
@@ -92,14 +92,14 @@ struct ProjectRequest {
             let sent: PreparedRun? = try PreparedRun(sentWith: command, directories: directories)
             try (sent ?? RunPreparation(request, nil).prepare()).execute()
         }
-        guard request.followsOutput else { return try request.answer().emit() }
+        guard request.followsOutput else { return try request.runLocally().emit() }
         let project = try RequestedProject(request, nil)
-        let attachment = try AttachedSession(request, project.files)
-        try adaptedForCompose(try ProjectApplier(project).answer()).emit()
+        let attachment = try AttachedUpSession(request, project.files)
+        try adaptedForCompose(try ProjectApplier(project).makeOutput()).emit()
         try attachment.run()
     }
 
-    static func closeInput() { dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) }
+    static func redirectStdinToNull() { dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) }
 
     /// For `mesh compose`, moves the output to standard error and limits the exit code to 1. docker compose also reports its
     /// progress on standard error, and scripts may parse its standard output.
@@ -112,14 +112,15 @@ struct ProjectRequest {
     /// Runs the request on this host, and returns its output.
     ///
     /// - Parameter receiver: the receiver of the files, if another machine has sent them.
-    func answer(from receiver: ProjectReceiver? = nil) throws -> CommandOutput {
+    func runLocally(receiver: ProjectReceiver? = nil) throws -> CommandOutput {
         switch verb {
-        case .plan: return try PlanReport.answer(try RequestedProject(self, receiver))
+        case .plan: return try PlanReport.makeOutput(for: try RequestedProject(self, receiver))
         case .apply:
-            return adaptedForCompose(try ProjectApplier(try RequestedProject(self, receiver)).answer())
+            return adaptedForCompose(try ProjectApplier(try RequestedProject(self, receiver)).makeOutput())
         case .down, .start, .pull, .build:
             if verb == .start { try receiver?.installEdits(paths) }
-            return adaptedForCompose(try ServiceChange(try RequestedProject(self, receiver)).answer())
+            return adaptedForCompose(
+                try ProjectServicesCommand(try RequestedProject(self, receiver)).makeOutput())
         case .restart where receiver != nil:
             // Only install the edited files, because the restart itself follows as a separate `ServiceRequest`.
             try receiver?.installEdits(paths)
@@ -133,15 +134,18 @@ struct ProjectRequest {
     }
 
     /// Returns the command's files as absolute paths, including the default files that are found if none was specified.
-    func namedFiles(of compose: AppliedCompose?) throws(CommandError) -> SentProject.CommandLineFiles {
-        func whole(_ paths: [String]) -> [String] {
-            paths.map(UnitSearch.path).map { compose?.portablePath($0) ?? FilePath.resolvingSymlinks($0) }
-                .filter { FileStatus($0)?.isCharacterDevice != true }
+    func namedFiles(of compose: LoadedComposeProject?) throws(CommandError) -> SentProject.CommandLineFiles {
+        func absolutePaths(_ paths: [String]) -> [String] {
+            paths.map(SystemdUnitSearch.path).map {
+                compose?.portablePath($0) ?? FilePath.resolvingSymlinks($0)
+            }
+            .filter { FileStatus($0)?.isCharacterDevice != true }
         }
         let found: [String] =
-            files.isEmpty && selection.file.isEmpty ? try ComposeDirectory.filesToApply([], selection) : files
+            files.isEmpty && selection.file.isEmpty
+            ? try ComposeProjectFiles.filesToApply([], selection) : files
         return SentProject.CommandLineFiles(
-            files: whole(found), composeFiles: whole(selection.file),
+            files: absolutePaths(found), composeFiles: absolutePaths(selection.file),
             envFiles: compose?.envFiles ?? selection.envFile.map(LogicalPath.absolute))
     }
 }
@@ -154,13 +158,13 @@ extension ProjectRequest {
 
     /// Encodes the request for a remote host. File names are omitted, because they are sent with the project.
     func encoded() -> [UInt8] {
-        func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        func textOrNull(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         let rows: [CBOR] = RequestOption.allCases.filter(has).map { .texts([$0.rawValue] + values($0)) }
         return CBOR.array([
             .text(verb.rawValue), .array(rows), .texts(services), .texts(command),
-            .texts(selection.profile), optional(selection.projectName),
-            optional(directories.runtimeDirectory),
-            optional(directories.stateDirectory), optional(givenTrustDomain), optional(host),
+            .texts(selection.profile), textOrNull(selection.projectName),
+            textOrNull(directories.runtimeDirectory),
+            textOrNull(directories.stateDirectory), textOrNull(givenTrustDomain), textOrNull(host),
             .unsigned(UInt64(clamping: invitations)), .text(dockerCommand),
             .bool(selection.projectDirectory != nil),
         ]).encoded()
@@ -175,7 +179,7 @@ extension ProjectRequest {
             options[try row.enumCase(0)] = row.elements.dropFirst().compactMap(\.asText)
         }
         (services, command) = try (fields.texts(2), fields.texts(3))
-        selection = ComposeSelection(profile: try fields.texts(4), projectName: fields[5]?.asText)
+        selection = ComposeCommandLineOptions(profile: try fields.texts(4), projectName: fields[5]?.asText)
         // Use the current directory, because the receiver changes to the project's directory.
         if fields.isTrue(12) { selection.projectDirectory = "." }
         directories = MeshDirectories(runtimeDirectory: fields[6]?.asText, stateDirectory: fields[7]?.asText)

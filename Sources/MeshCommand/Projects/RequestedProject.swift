@@ -11,7 +11,7 @@ final class RequestedProject {
     let request: ProjectRequest
     var files: AppliedFiles
     private let receiver: ProjectReceiver?
-    private var generated: GeneratedFiles?
+    private var generated: GeneratedVolumeFiles?
 
     var paths: MeshPaths { request.paths }
     var received: ReceivedProject? { receiver?.receivedProject }
@@ -23,7 +23,7 @@ final class RequestedProject {
     }
 
     private static func read(_ request: ProjectRequest, _ receiver: ProjectReceiver?) throws -> AppliedFiles {
-        var selection: ComposeSelection = request.selectionWithOverrides
+        var selection: ComposeCommandLineOptions = request.selectionWithOverrides
         selection.received = receiver?.receivedProject
         return try AppliedFiles(
             request.files, trustDomain: request.trustDomain, selection: selection, directories: request.paths,
@@ -31,13 +31,13 @@ final class RequestedProject {
     }
 
     /// Moves the received files to their permanent directory, and reads them again from there.
-    func install() throws {
-        try receiver?.install()
+    func installReceivedFiles() throws {
+        try receiver?.installStagedFiles()
         (files, generated) = (try RequestedProject.read(request, receiver), nil)
     }
 
     /// Returns the planner's input for these workloads, with the paths that their files will have once they are installed.
-    func project(of workloads: [AppliedWorkload]) -> Project {
+    func plannerInput(for workloads: [AppliedWorkload]) -> Project {
         var project = Project(workloads.map { received?.withInstalledPaths($0) ?? $0 })
         (project.isStaged, project.isReceived) = (received?.isStaged == true, received != nil)
         for workload in workloads {
@@ -48,18 +48,18 @@ final class RequestedProject {
         return project
     }
 
-    func location(of path: String) -> String { receiver?.location(of: path) ?? path }
+    func readablePath(of path: String) -> String { receiver?.readablePath(of: path) ?? path }
 
     func generatedFiles(of volume: String) throws -> [EmbeddedFile] {
-        generated = generated ?? GeneratedFiles(files.workloads, manifests: files.manifests)
+        generated = generated ?? GeneratedVolumeFiles(files.workloads, manifests: files.manifests)
         return try generated?.files(of: volume) ?? []
     }
 
     func writeFiles(of names: [WorkloadName]) throws {
-        try files.compose?.record(in: paths)
+        try files.compose?.recordProjectIdentity(in: paths)
         let chosen = Set(names)
-        try ComposePrerequisites(paths: paths, isFresh: false).writeFiles(
+        try ComposePrerequisites(paths: paths, isFresh: false).writeSecretsAndConfigs(
             files.workloads.filter { chosen.contains($0.spec.workload) })
-        try files.manifests?.writeFiles(in: paths)
+        try files.manifests?.writeVolumeFiles(in: paths)
     }
 }

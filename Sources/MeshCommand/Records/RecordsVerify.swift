@@ -46,8 +46,8 @@ struct RecordsVerify: Command {
 
     func makeOutput() throws -> CommandOutput {
         let written = WrittenLineCounts(in: options.directories.paths)
-        let bundles = try bundles()
-        let verdicts = try series().map { (series) throws(CommandError) in
+        let bundles = try trustBundles()
+        let verdicts = try selectedRecordSeries().map { (series) throws(CommandError) in
             try SeriesVerdict(
                 OpenRecordFiles(series.base), written: written.count(of: series), bundles: bundles,
                 mustEnd: strict && !written.isRunning(series))
@@ -60,7 +60,7 @@ struct RecordsVerify: Command {
     }
 
     /// Returns the trust domain's own trust bundle, if there is one, and those given with `--bundle`.
-    private func bundles() throws(CommandError) -> [TrustBundle] {
+    private func trustBundles() throws(CommandError) -> [TrustBundle] {
         let own = options.directories.paths.trustBundleFile
         let paths = (FileStatus(own) == nil ? [] : [own]) + bundleFiles
         return try paths.map { (path) throws(CommandError) in
@@ -74,7 +74,7 @@ struct RecordsVerify: Command {
         }
     }
 
-    private func series() throws(CommandError) -> [RotatedRecordFiles] {
+    private func selectedRecordSeries() throws(CommandError) -> [RotatedRecordFiles] {
         let files = FlowRecordFile.all(in: options.directories.paths)
         guard let subject else { return RotatedRecordFiles.series(from: files) }
         if let status = FileStatus(subject), !status.isDirectory {
@@ -210,7 +210,7 @@ struct SeriesVerdict {
             + "changed"
     }
 
-    private func name(_ file: Int) -> String {
+    private func filePath(at file: Int) -> String {
         series.paths.indices.contains(file) ? series.paths[file] : "?"
     }
 
@@ -222,12 +222,12 @@ struct SeriesVerdict {
             }
             return found.file == 0
                 ? "not the original first line: the line was changed, or lines before it are missing"
-                : "the line doesn't follow the end of \(name(found.file - 1)): that file was truncated, "
+                : "the line doesn't follow the end of \(filePath(at: found.file - 1)): that file was truncated, "
                     + "a file in between is missing, or the line was changed"
         case .moved:
             let (file, line) = found.follows ?? (0, 0)
             return "lines were moved, inserted or repeated: this line was written after line \(line)"
-                + (file == found.file ? "" : " of \(name(file))")
+                + (file == found.file ? "" : " of \(filePath(at: file))")
         case .unreadable: return "not a record with a hash: the line was changed or inserted"
         case .torn:
             return "incomplete line: truncated, or partly written when the sidecar or the machine crashed"
@@ -277,7 +277,8 @@ struct SeriesVerdict {
         var lines = [head + (findings.isEmpty ? "intact" : "NOT intact")]
         lines += findings.map {
             $0.kind == "cut-off" || $0.kind == "unsigned-end"
-                ? "  \(name($0.file)): \($0.what)" : "  \(name($0.file)):\($0.line): \($0.what)"
+                ? "  \(filePath(at: $0.file)): \($0.what)"
+                : "  \(filePath(at: $0.file)):\($0.line): \($0.what)"
         }
         if findingCount > findings.count {
             lines.append("  and \(findingCount - findings.count) more problems")
@@ -289,7 +290,8 @@ struct SeriesVerdict {
     var json: JSON {
         let found = findings.map { found in
             JSON.object([
-                "file": .text(name(found.file)), "line": .number(found.line), "kind": .text(found.kind),
+                "file": .text(filePath(at: found.file)), "line": .number(found.line),
+                "kind": .text(found.kind),
                 "what": .text(found.what),
             ])
         }

@@ -13,13 +13,13 @@ import SystemIO
 import Workloads
 
 struct LegacyRemoteHost {
-    private let project: RemoteProject
+    private let project: RemoteProjectRequest
     private var request: ProjectRequest { project.request }
     private var host: SSHHost { project.host }
 
-    init(_ project: RemoteProject) { self.project = project }
+    init(_ project: RemoteProjectRequest) { self.project = project }
 
-    func send() throws -> Int32 {
+    func sendProject() throws -> Int32 {
         guard !request.has(.compose) else { throw host.earlierReleaseError }
         if request.installsFiles, !project.sender.unsent.isEmpty {
             throw CommandError(
@@ -42,15 +42,15 @@ struct LegacyRemoteHost {
 
     /// Runs a command, and returns its first output line that starts with `{` as JSON, together with the following lines. Returns
     /// nil if there is no such line, or if it isn't valid JSON.
-    private func json(of words: [String]) -> (value: JSON, rest: [Substring])? {
+    private func runAndParseJSON(_ words: [String]) -> (value: JSON, rest: [Substring])? {
         let bytes: [UInt8] = ChildProcess(words).runCapturingOutput(upTo: 64 << 20)?.bytes ?? []
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n").drop { !$0.hasPrefix("{") }
         return lines.first.flatMap { JSON(parsing: Array($0.utf8)) }.map { ($0, Array(lines.dropFirst())) }
     }
 
-    private func instances() throws -> [JSON] {
+    private func instanceStatuses() throws -> [JSON] {
         let words: [String] = ["ps", "--json"] + request.directories.arguments
-        guard let list = json(of: host.commandLine(ofMesh: words, options: ["-T", "-n"]))?.value else {
+        guard let list = runAndParseJSON(host.commandLine(ofMesh: words, options: ["-T", "-n"]))?.value else {
             throw CommandError("cannot read the state of the services on \(host.name)", fix: "see mesh ps")
         }
         return list["workloads"].list
@@ -64,7 +64,8 @@ struct LegacyRemoteHost {
             of: chosen.map(\.workload), among: project.files.workloads.map(\.spec))
         guard levels.count > 1 else { return }
         let running = Set(
-            try instances().filter { $0["state"].text == "running" }.compactMap { $0["workload"].text })
+            try instanceStatuses().filter { $0["state"].text == "running" }.compactMap { $0["workload"].text }
+        )
         for level in levels.dropLast() {
             let names: [String] = level.map(\.description).filter(running.contains)
             let words: [String] = host.commandLine(
@@ -86,7 +87,7 @@ struct LegacyRemoteHost {
                 .map(\.spec.workload.description))
         while true {
             var isStarting: Bool = false
-            for row in try instances() {
+            for row in try instanceStatuses() {
                 guard let name = row["workload"].text, names.contains(name) else { continue }
                 let health: String? = request.has(.wait) ? row["health"]["state"].text : nil
                 if row["state"].text == "ended", servers.contains(name) {
@@ -107,7 +108,7 @@ struct LegacyRemoteHost {
     /// Verifies that the local files match the applied version, because release 0.3.0 runs a service as it was last applied.
     ///
     /// - Returns: the workload to run.
-    func unchangedWorkload() throws -> WorkloadName {
+    func requireUnchangedWorkload() throws -> WorkloadName {
         func refusal(_ reason: String) -> CommandError {
             CommandError(
                 "\(host.name) has an earlier release, which runs a service as it was last applied, and \(reason)",
@@ -130,7 +131,8 @@ struct LegacyRemoteHost {
             """
         let arguments: [String] =
             [name.namespace, project.sender.project.name] + request.directories.arguments
-        guard let (plan, listed) = json(of: host.commandLine(script, arguments, options: ["-T", "-n"])),
+        guard
+            let (plan, listed) = runAndParseJSON(host.commandLine(script, arguments, options: ["-T", "-n"])),
             let text = plan["workloads"].list.first(where: { $0["workload"].text == name.description })?[
                 "configuration"
             ].text
@@ -142,7 +144,7 @@ struct LegacyRemoteHost {
         var differences: [String] = service.configuration.runDifferences(
             from: applied, hasCommand: !request.command.isEmpty)
         if !listed.isEmpty,
-            try !project.sender.sentListEntries(of: whole).isSubset(of: listed.map(String.init))
+            try !project.sender.sentFileManifest(of: whole).isSubset(of: listed.map(String.init))
         {
             differences.append("files")
         }

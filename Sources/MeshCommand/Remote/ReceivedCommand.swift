@@ -19,13 +19,13 @@ enum ReceivedCommand {
     }
 
     /// Runs the hidden subcommand that `words` names. Returns false if they name none.
-    static func runIfNamed(_ words: [String]) throws -> Bool {
+    static func runIfHiddenSubcommand(_ words: [String]) throws -> Bool {
         switch words {
         case [subcommand, probeOption], [ServiceRequest.subcommand, probeOption],
-            [HostInquiry.subcommand, probeOption]:
+            [RemoteHostQueries.subcommand, probeOption]:
             break
-        case [HostInquiry.subcommand]:
-            try StandardOutput.write(try HostInquiry.answer(try ProjectReceiver.readFrame()))
+        case [RemoteHostQueries.subcommand]:
+            try StandardOutput.write(try RemoteHostQueries.responseToQuery(try ProjectReceiver.readFrame()))
         case [ServiceRequest.subcommand]:
             guard let request = try? ServiceRequest.decode(try ProjectReceiver.readFrame()) else {
                 throw unreadableRequestError
@@ -65,22 +65,25 @@ enum ReceivedCommand {
         (request.files, request.selection.file, request.selection.envFile) = (
             named.files, named.composeFiles, named.envFiles
         )
-        let notes: String = try receiver.changeDirectory(request.paths).map { Table.sanitized($0) + "\n" }
-            .joined()
+        let notes: String = try receiver.enterStagingDirectory(request.paths).map {
+            Table.sanitized($0) + "\n"
+        }
+        .joined()
         // Keep the staging paths, so that they can be replaced by the permanent paths in the command's messages.
         let staged: ReceivedProject = receiver.receivedProject
         var answer: CommandOutput
-        do { answer = try request.answer(from: receiver) } catch let failure as CommandError {
+        do { answer = try request.runLocally(receiver: receiver) } catch let failure as CommandError {
             throw CommandError(
                 staged.withInstalledPaths(failure.what), fix: staged.withInstalledPaths(failure.fix),
                 exitCode: failure.exitCode
             )
         } catch let failure as ConfigurationFailure {
-            answer = CommandOutput(text: "", exitCode: ExitCodes.translated(2), warning: "\(failure)\n")
+            answer = CommandOutput(
+                text: "", exitCode: ExitCodes.composeAdjustedExitCode(2), warning: "\(failure)\n")
         }
         if request.verb == .plan, !request.isJSON {
             answer.text += notes.isEmpty ? "" : "\n" + notes
-        } else if request.verb == .apply, answer.exitCode != ExitCodes.translated(2) {
+        } else if request.verb == .apply, answer.exitCode != ExitCodes.composeAdjustedExitCode(2) {
             answer.warning += notes
         }
         (answer.text, answer.warning) = (

@@ -26,38 +26,40 @@ struct RemoteCommand {
     /// completion` and `mesh help` do.
     func run(_ command: any ParsableCommand) throws {
         try RemoteCommand.requireUTF8Arguments()
-        if let restart = command as? Restart, let project = try ProjectNames(.current()),
+        if let restart = command as? Restart, let project = try CurrentProjectNames(.current()),
             restart.names.isEmpty || restart.names.contains(where: { $0.hasPrefix(project.namespace + "/") })
         {
             let request = ProjectRequest(verb: .restart, directories: restart.options.directories.value)
-            try RemoteProject.sendEdits(for: request, to: host)
+            try RemoteProjectRequest.sendEdits(for: request, to: host)
         }
         switch command {
         case is Completion, is Cp: return
         case let forward as Forward: try run(forward)
         case let page as Page:
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
-            try execute(
+            try execOverSSH(
                 words + ["--port", "\(port)"],
                 options: RemoteCommand.tunnelOptions("127.0.0.1:\(port)", to: port))
         case let exec as Exec: try run(exec)
         case let prune as PruneDocker where prune.project == nil:
-            try execute(
-                words + [try ManagedNames.project().identity.writtenName],
+            try execOverSSH(
+                words + [try ManagedNames.currentProject().identity.writtenName],
                 options: sshStreamOptions(readsInput: false)
             )
         case is Stop where (command as? Stop)?.names.isEmpty == true,
             is Restart where (command as? Restart)?.names.isEmpty == true:
-            try execute(
+            try execOverSSH(
                 words + [try ManagedNames.projectPattern()], options: sshStreamOptions(readsInput: false))
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
-            try execute(
-                try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
+            try execOverSSH(
+                try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.expandedWorkloadNames),
                 options: sshStreamOptions(readsInput: false))
         default:
             // Run commands that aren't mesh's locally, such as ArgumentParser's built-in help command.
-            guard CommandList.all().contains(where: { $0.command == type(of: command) }) else { return }
-            try execute(
+            guard CommandList.allCommands().contains(where: { $0.command == type(of: command) }) else {
+                return
+            }
+            try execOverSSH(
                 words,
                 options: sshStreamOptions(
                     readsInput: command is Join || command is ImagePull
@@ -91,15 +93,15 @@ struct RemoteCommand {
             return word.contains("i") ? "-i" : nil
         }
         let words: [String] = options + words.suffix(exec.command.count + 1)
-        guard let offer = exec.inputOffer() else {
-            try execute(
+        guard let offer = exec.makeOnDemandInput() else {
+            try execOverSSH(
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
         var ssh = PeekedInputSSHSession(offer)
         let code: Int32 = try SSHHost.withoutLoginOutput {
             SSHHost.exitCode(
-                of: try ssh.runSSH(
+                ofWaitStatus: try ssh.runSSH(
                     sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
         }
         if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfUndeliveredInput(on: host.name) }
@@ -114,7 +116,7 @@ struct RemoteCommand {
             ? ["-t"] : readsInput ? ["-T"] : ["-T", "-n"]
     }
 
-    private func execute(_ words: [String], variables: [String] = [], options: [String]) throws -> Never {
+    private func execOverSSH(_ words: [String], variables: [String] = [], options: [String]) throws -> Never {
         let ssh: [String] = sshArguments(words, variables: variables, options: options)
         guard options.contains("-T") else { ChildProcess.execute(ssh, environment: mesh_environment()) }
         exit(
@@ -123,7 +125,7 @@ struct RemoteCommand {
                     ChildProcess.execute(ssh, environment: mesh_environment())
                 }
                 guard let child else { throw SSHHost.startFailure }
-                return SSHHost.exitCode(of: ChildProcess.wait(for: child))
+                return SSHHost.exitCode(ofWaitStatus: ChildProcess.wait(for: child))
             })
     }
 
@@ -131,18 +133,18 @@ struct RemoteCommand {
         // Lower ssh's log level, because it would otherwise print a message at the end of each terminal session.
         let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
         return host.commandLine(
-            ofMesh: words, variables: variables + RemoteCommand.variables(endingWithConnection: true),
+            ofMesh: words, variables: variables + RemoteCommand.remoteEnvironment(endingWithConnection: true),
             marksOutput: options.contains("-T"), options: options + quiet)
     }
 
     /// Returns the environment variables that tell the remote `mesh` when to exit, and which exit codes to use.
-    static func variables(endingWithConnection: Bool) -> [String] {
+    static func remoteEnvironment(endingWithConnection: Bool) -> [String] {
         (endingWithConnection ? ["\(tiedVariable)=1"] : [])
             + (ExitCodes.followCompose ? ["\(ExitCodes.composeVariable)=1"] : [])
     }
 
     /// Returns the names of the workloads that `word` defines if it is a local file, and otherwise `word` itself.
-    private static func workloads(in word: String) throws -> [String] {
+    private static func expandedWorkloadNames(_ word: String) throws -> [String] {
         guard FileStatus(word)?.isDirectory == false,
             word.contains(where: "./".contains) || word == "Procfile"
         else {
@@ -183,40 +185,41 @@ struct RemoteCommand {
             words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
             options += RemoteCommand.tunnelOptions(port.endpointText, to: there)
         }
-        try execute(words, options: options)
+        try execOverSSH(words, options: options)
     }
 
     // MARK: Projects
 
     func run(_ request: ProjectRequest) throws {
         try RemoteCommand.requireUTF8Arguments()
-        if request.verb == .run { try runOnce(request) }
-        let project = try RemoteProject(request, to: host, words: words)
+        if request.verb == .run { try runOneOffCommand(request) }
+        let project = try RemoteProjectRequest(request, to: host, words: words)
         if request.verb == .apply { DockerImageSync.noteUnsentImages(project.files.workloads, request) }
-        let attachment: AttachedSession? =
-            request.followsOutput ? try AttachedSession(request, project.files) : nil
-        let (code, output): (Int32, [UInt8]) = try project.send() ?? (LegacyRemoteHost(project).send(), [])
+        let attachment: AttachedUpSession? =
+            request.followsOutput ? try AttachedUpSession(request, project.files) : nil
+        let (code, output): (Int32, [UInt8]) =
+            try project.sendRequestAndFiles() ?? (LegacyRemoteHost(project).sendProject(), [])
         try StandardOutput.write(output)
-        guard code == 0 else { throw ExitCode(ExitCodes.translated(code)) }
+        guard code == 0 else { throw ExitCode(ExitCodes.composeAdjustedExitCode(code)) }
         try attachment?.run()
     }
 
-    private func runOnce(_ given: ProjectRequest) throws -> Never {
+    private func runOneOffCommand(_ given: ProjectRequest) throws -> Never {
         let options: [String] = given.has(.noTerminal) ? ["-T"] : sshStreamOptions(readsInput: true)
         guard let request = try RunPreparation.project(for: given, nil)?.request else {
-            try execute(words, options: options)
+            try execOverSSH(words, options: options)
         }
-        let project = try RemoteProject(request, to: host, words: [])
-        guard let (code, output) = try project.send() else {
-            let name: WorkloadName = try LegacyRemoteHost(project).unchangedWorkload()
+        let project = try RemoteProjectRequest(request, to: host, words: [])
+        guard let (code, output) = try project.sendRequestAndFiles() else {
+            let name: WorkloadName = try LegacyRemoteHost(project).requireUnchangedWorkload()
             let place: [String] =
                 (request.has(.local) ? ["--local"] : []) + (request.host.map { ["--host", $0] } ?? [])
-            try execute(
+            try execOverSSH(
                 ["run"] + place + request.directories.arguments + [name.description] + request.command,
                 options: options)
         }
-        guard code == 0 else { exit(ExitCodes.translated(code)) }
-        try execute(
+        guard code == 0 else { exit(ExitCodes.composeAdjustedExitCode(code)) }
+        try execOverSSH(
             [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
     }
 

@@ -27,11 +27,11 @@ extension SSHHost {
     )
         throws -> (exitCode: Int32, output: [UInt8])?
     {
-        let ends: [Int32] = try SSHHost.pipe()
+        let ends: [Int32] = try SSHHost.makeBlockingPipe()
         defer { close(ends[0]) }
         let words: [String] = commandLine(
             ofMesh: [subcommand],
-            variables: RemoteCommand.variables(endingWithConnection: endsWithConnection),
+            variables: RemoteCommand.remoteEnvironment(endingWithConnection: endsWithConnection),
             probe: ReceivedCommand.probeOption, marksOutput: true, options: ["-T", "-C"])
         let started: (process: pid_t, pipe: Int32)? = ChildProcess(
             words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]
@@ -58,7 +58,7 @@ extension SSHHost {
     }
 
     func exitCode(ofProcess process: pid_t) -> Int32 {
-        let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
+        let code: Int32 = SSHHost.exitCode(ofWaitStatus: ChildProcess.wait(for: process))
         if code == SSHHost.failureCode {
             UserNotices.send("mesh: ssh to \(name) has failed; run the command again to complete it\n")
         }
@@ -68,7 +68,7 @@ extension SSHHost {
     /// Runs `body` with standard output filtered, so that only the bytes after `marker` are passed on. Standard output is closed
     /// afterwards.
     static func withoutLoginOutput(_ body: () throws -> Int32) throws -> Int32 {
-        let ends: [Int32] = try pipe()
+        let ends: [Int32] = try makeBlockingPipe()
         let filter: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             close(ends[1])
             close(STDIN_FILENO)
@@ -89,11 +89,11 @@ extension SSHHost {
         let code: Int32 = try body()
         close(STDOUT_FILENO)
         // Report the filter's failure too, so that output that couldn't be written, as on a full disk, doesn't look like a success.
-        let filterCode: Int32 = exitCode(of: ChildProcess.wait(for: filter))
+        let filterCode: Int32 = exitCode(ofWaitStatus: ChildProcess.wait(for: filter))
         return code == 0 ? filterCode : code
     }
 
-    private static func pipe() throws(CommandError) -> [Int32] {
+    private static func makeBlockingPipe() throws(CommandError) -> [Int32] {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else { throw startFailure }
         for end in ends { _ = fcntl(end, F_SETFL, 0) }

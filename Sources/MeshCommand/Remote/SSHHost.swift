@@ -112,7 +112,7 @@ struct SSHHost {
     }
 
     /// The exit code that a shell would give for a wait status.
-    static func exitCode(of status: Int32) -> Int32 {
+    static func exitCode(ofWaitStatus status: Int32) -> Int32 {
         status & 0x7F == 0 ? status >> 8 & 0xFF : 128 + (status & 0x7F)
     }
 }

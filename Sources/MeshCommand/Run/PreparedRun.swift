@@ -31,7 +31,7 @@ struct PreparedRun {
     private let allowsTerminal: Bool
 
     private var paths: MeshPaths { directories.paths }
-    private var launch: SingleLaunch { SingleLaunch(paths) }
+    private var launch: UnmanagedLaunch { UnmanagedLaunch(paths) }
     private var directory: String { launch.directory }
 
     init(_ run: PlannedRun, command: [String], directories: MeshDirectories, allowsTerminal: Bool = true) {
@@ -67,10 +67,10 @@ struct PreparedRun {
         {
             unlink("\(directory)/\(name)")
         }
-        func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        func textOrNull(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         let item = CBOR.array([
-            .text(run.name.description), optional(run.host), run.spec.map { .bytes($0.encoded()) } ?? .null,
-            .texts(command), optional(directories.runtimeDirectory), optional(directories.stateDirectory),
+            .text(run.name.description), textOrNull(run.host), run.spec.map { .bytes($0.encoded()) } ?? .null,
+            .texts(command), textOrNull(directories.runtimeDirectory), textOrNull(directories.stateDirectory),
         ])
         let path: String = "\(directory)/\(try KeyFiles.randomSerial()).sent"
         try launch.write(item.encoded(), to: path)
@@ -106,7 +106,7 @@ struct PreparedRun {
             let name: String = run.name.description
             try RemoteProgram.run(
                 .run, order, spec: run.spec, isInteractive: true,
-                at: ProgramTarget(host: host, workload: name, instance: name), paths)
+                at: RemoteProgramTarget(host: host, workload: name, instance: name), paths)
         } catch let failure as CommandError where failure.exitCode != 126 {
             throw CommandError(failure.what, fix: failure.fix, exitCode: ExecSession.ownFailure)
         }
@@ -117,11 +117,11 @@ struct PreparedRun {
             throw CommandError(
                 "cannot read the config of \(run.name)", fix: "install the same mesh version on all hosts")
         }
-        var configuration: WorkloadConfiguration = PreparedRun.withoutServing(given)
+        var configuration: WorkloadConfiguration = PreparedRun.oneOffRunConfiguration(from: given)
         configuration.hasInit = spec.hasInit
-        if isSent { try receiveFiles(of: spec) }
+        if isSent { try writeEmbeddedFiles(of: spec) }
         let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths) ?? spec).mounts
-        if let variable = localBindMounts(of: configuration, among: mounts).environmentEntry {
+        if let variable = localBindMounts(of: configuration, in: mounts).environmentEntry {
             putenv(strdup(variable))
         }
         if isSent, !spec.images.isEmpty {
@@ -137,13 +137,13 @@ struct PreparedRun {
             workload: run.name, id: try KeyFiles.randomKey().withUnsafeBytes { Array($0).hex })
         (record.volumes, record.image) = (configuration.namedVolumes(), configuration.image.name)
         record.startedAt = WallTime.currentSeconds()
-        try launch.execute(
+        try launch.execLauncher(
             configuration, as: "run", in: spec.directory, options: command.isEmpty ? [] : ["--"] + command,
             run: record)
     }
 
     /// Returns the config for a one-off run, which accepts no connections but may call its own service.
-    private static func withoutServing(_ given: WorkloadConfiguration) -> WorkloadConfiguration {
+    private static func oneOffRunConfiguration(from given: WorkloadConfiguration) -> WorkloadConfiguration {
         var configuration: WorkloadConfiguration = given
         configuration.publish = []
         configuration.accepts = []
@@ -164,7 +164,7 @@ struct PreparedRun {
         return configuration
     }
 
-    private func receiveFiles(of spec: WorkloadSpec) throws {
+    private func writeEmbeddedFiles(of spec: WorkloadSpec) throws {
         if let path = spec.paths.first(where: { spec.requiresHostPath($0) && FileStatus($0) == nil }) {
             throw CommandError(
                 "\(path) is missing on \(ImageServerWorkload.localHostName(paths) ?? "this host")",
@@ -189,7 +189,7 @@ struct PreparedRun {
     }
 
     /// Returns the service's bind mounts whose data or files are stored on this host, possibly somewhere other than their source paths.
-    private func localBindMounts(of configuration: WorkloadConfiguration, among mounts: [Mount]) -> [Mount] {
+    private func localBindMounts(of configuration: WorkloadConfiguration, in mounts: [Mount]) -> [Mount] {
         configuration.image.volumes.compactMap { volume in
             guard case .path(let path) = volume.source else { return nil }
             let found: [Mount] = mounts.filter { mount in

@@ -34,11 +34,11 @@ struct Run: ProjectCommand {
     @Option(help: RequestOption.entrypoint.help) var entrypoint: String?
     @Option(help: RequestOption.capDrop.help) var capDrop: [String] = []
     @Flag(
-        name: .ignored(
+        name: .ignoredOptionNames(
             "rm", "no-deps", "interactive", "i", "tty", "t", "quiet", "q", "quiet-pull", "quiet-build"),
         help: .hidden)
     var ignored: Int
-    @Option(name: .ignored("name", "label", "l"), help: .hidden) var ignoredValues: [String] = []
+    @Option(name: .ignoredOptionNames("name", "label", "l"), help: .hidden) var ignoredValues: [String] = []
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions

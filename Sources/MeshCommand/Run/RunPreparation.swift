@@ -39,7 +39,7 @@ final class RunPreparation: ProjectSource {
     private static func findProject(for given: ProjectRequest, _ receiver: ProjectReceiver?) throws
         -> RequestedProject?
     {
-        guard (try? ComposeDirectory.filesToApply(given.files, given.selection)) != nil else { return nil }
+        guard (try? ComposeProjectFiles.filesToApply(given.files, given.selection)) != nil else { return nil }
         let service: String = given.services[0]
         var project = try RequestedProject(given, receiver)
         if let profiles = project.files.compose?.plan.missingProfiles(of: service), !profiles.isEmpty {
@@ -59,7 +59,7 @@ final class RunPreparation: ProjectSource {
                 exitCode: ExecSession.ownFailure)
         }
         // Throw if the file defines the service but mesh can't run it, so that the name doesn't resolve to another project's workload.
-        if try ProjectNames(given.paths)?.workload(called: service) != nil {
+        if try CurrentProjectNames(given.paths)?.qualifiedWorkloadName(for: service) != nil {
             try project.files.compose?.validate()
         }
         return nil
@@ -75,11 +75,11 @@ final class RunPreparation: ProjectSource {
                 try DockerImport.checkDockerConflict(compose, request)
             }
             try DockerImageSync(request, project.files).prepareImages(
-                for: [workload], among: project.files.workloads, received: project.received)
+                for: [workload], allWorkloads: project.files.workloads, received: project.received)
             if request.has(.deps) { try startDependencies(of: workload, in: project) }
         }
         var executor = PlanExecutor(request.directories, source: self)
-        try executor.run(try intent())
+        try executor.planAndExecute(try intent())
         for note in executor.plan?.notes ?? [] { UserNotices.send(Table.sanitized(note) + "\n") }
         guard let planned else { preconditionFailure("the plan of a run must end with its program") }
         return PreparedRun(
@@ -90,7 +90,7 @@ final class RunPreparation: ProjectSource {
     private func startDependencies(of workload: AppliedWorkload, in project: RequestedProject) throws {
         let needs: [StartDependency] = workload.configuration.needs
         guard !needs.isEmpty || request.has(.removeOrphans) else { return }
-        let answer: CommandOutput = try ProjectApplier(project, meeting: needs).answer()
+        let answer: CommandOutput = try ProjectApplier(project, meeting: needs).makeOutput()
         UserNotices.send(answer.warning + answer.text)
         guard answer.exitCode == 0 else {
             throw CommandError(
@@ -117,34 +117,35 @@ final class RunPreparation: ProjectSource {
                 || StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec != nil
         {
             try files.resolveImages(in: paths, pulling: [name])
-            try files.assignRoles(paths)
+            try files.assignMountRoles(paths)
         }
         guard let workload = files.service(called: service) else {
             throw CommandError("the service \(service) is no longer in the file", fix: "repeat the command")
         }
-        let planned: Project = project.project(of: [workload])
+        let planned: Project = project.plannerInput(for: [workload])
         return RunIntent(planned.workloads[0], of: planned)
     }
 
     private func managedWorkload() throws -> AppliedWorkload {
-        func failure(_ what: String, fix: String) -> CommandError {
+        func runError(_ what: String, fix: String) -> CommandError {
             CommandError(what, fix: fix, exitCode: ExecSession.ownFailure)
         }
-        let text: String = try ProjectNames(paths)?.workload(called: service) ?? service
+        let text: String = try CurrentProjectNames(paths)?.qualifiedWorkloadName(for: service) ?? service
         guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {
-            throw failure(
+            throw runError(
                 "no compose file here has a service \"\(text)\", and no managed workload has that name",
                 fix: "specify the file with -f")
         }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: runner.paths)
-        let name: WorkloadName = try ManagedNames.workloads([text], among: specs.mapValues(\.source))[0]
+        let name: WorkloadName = try ManagedNames.resolveWorkloads([text], among: specs.mapValues(\.source))[
+            0]
         guard let spec = specs[name], !spec.isOutline else {
-            throw failure(
+            throw runError(
                 "this host may not read the deployed configuration of \(name)",
                 fix: "run this command on a host that may run the workload (mesh hosts)")
         }
         guard let configuration = spec.readConfiguration() else {
-            throw failure("cannot read the deployed configuration of \(name)", fix: "apply its file again")
+            throw runError("cannot read the deployed configuration of \(name)", fix: "apply its file again")
         }
         return AppliedWorkload(spec: spec, configuration: configuration)
     }
@@ -152,7 +153,7 @@ final class RunPreparation: ProjectSource {
     func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
         switch operation {
         case .installFiles:
-            try project?.install()
+            try project?.installReceivedFiles()
             try project?.files.rejectSymlinkEscapes(paths)
         case .writeFiles(let names): try project?.writeFiles(of: names)
         case .runOnce(let run): planned = run
@@ -164,7 +165,7 @@ final class RunPreparation: ProjectSource {
         try project?.generatedFiles(of: volume) ?? []
     }
 
-    func location(of path: String) -> String { project?.location(of: path) ?? path }
+    func readablePath(for path: String) -> String { project?.readablePath(of: path) ?? path }
 }
 
 extension AppliedFiles {

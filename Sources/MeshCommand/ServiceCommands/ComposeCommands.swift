@@ -28,7 +28,8 @@ struct Up: ProjectCommand {
     @OptionGroup var docker: DockerOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("no-color", "quiet-pull", "quiet-build", "menu", "yes", "y"), help: .hidden)
+    @Flag(
+        name: .ignoredOptionNames("no-color", "quiet-pull", "quiet-build", "menu", "yes", "y"), help: .hidden)
     var ignored: Int
 
     var request: ProjectRequest {
@@ -40,9 +41,9 @@ struct Up: ProjectCommand {
         request.set([
             .policy: [pull], .scale: scale, .waitTimeout: waitTimeout.list, .timeout: stop.timeout.list,
         ])
-        replacement.apply(&request)
-        attachment.apply(&request)
-        docker.fill(&request)
+        replacement.applyOptions(to: &request)
+        attachment.applyOptions(to: &request)
+        docker.applyOptions(to: &request)
         return request
     }
 }
@@ -125,7 +126,8 @@ struct Pull: ProjectCommand {
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("ignore-buildable", "parallel", "no-parallel", "quiet", "q"), help: .hidden)
+    @Flag(
+        name: .ignoredOptionNames("ignore-buildable", "parallel", "no-parallel", "quiet", "q"), help: .hidden)
     var ignored: Int
 
     var request: ProjectRequest {
@@ -154,9 +156,10 @@ struct Build: ProjectCommand {
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignored("parallel", "compress", "force-rm", "no-rm", "quiet", "q"), help: .hidden)
+    @Flag(name: .ignoredOptionNames("parallel", "compress", "force-rm", "no-rm", "quiet", "q"), help: .hidden)
     var ignored: Int
-    @Option(name: .ignored("memory", "m", "progress"), help: .hidden) var ignoredValues: [String] = []
+    @Option(name: .ignoredOptionNames("memory", "m", "progress"), help: .hidden) var ignoredValues: [String] =
+        []
 
     var request: ProjectRequest {
         var request = ProjectRequest(.build, files: [], compose, options)

@@ -38,13 +38,15 @@ struct Cp: ParsableCommand {
         copy.execOptions = (hosts.host.map { ["--host", $0] } ?? []) + directories.arguments
         let name: String = CopyLocation(source).workload ?? CopyLocation(destination).workload ?? ""
         guard all, copy.destination.workload != nil else {
-            return try copy.run(at: [name + (index.map { ".\($0)" } ?? "")])
+            return try copy.copyFiles(forInstances: [name + (index.map { ".\($0)" } ?? "")])
         }
         let workload = try WorkloadName(
-            argument: ProjectNames(directories.paths)?.workload(called: name) ?? name)
+            argument: CurrentProjectNames(directories.paths)?.qualifiedWorkloadName(for: name) ?? name)
         let selection = ServiceRequest(
             ProjectRequest(verb: .ps, directories: directories.value),
             ProjectOutline(ComposeProjectIdentity(writtenName: workload.namespace)))
-        try copy.run(at: try selection.instances(of: selection.outline.selectedServices([workload.name])[0]))
+        try copy.copyFiles(
+            forInstances: try selection.instanceNames(
+                of: selection.outline.selectedServices([workload.name])[0]))
     }
 }

@@ -59,7 +59,7 @@ struct FileCopy {
     /// Performs the copy once per instance.
     ///
     /// - Parameter instances: the instance names that replace the workload's name in the source or the destination.
-    func run(at instances: [String]) throws {
+    func copyFiles(forInstances instances: [String]) throws {
         guard !source.isStream || instances.count == 1 else {
             throw CommandError(
                 "standard input can't be copied into \(instances.count) replicas",
@@ -68,11 +68,11 @@ struct FileCopy {
         for instance in instances {
             var (from, to): (CopyLocation, CopyLocation) = (source, destination)
             if from.workload == nil { to.workload = instance } else { from.workload = instance }
-            try run(from, to)
+            try copyFiles(from: from, to: to)
         }
     }
 
-    private func run(_ named: CopyLocation, _ to: CopyLocation) throws {
+    private func copyFiles(from named: CopyLocation, to: CopyLocation) throws {
         if named.isStream {
             return try checkExitStatuses([try tarProcess(.unpack, in: to.path, at: to).run() ?? -1])
         }
@@ -87,7 +87,7 @@ struct FileCopy {
                 "\(title.source) isn't a readable directory",
                 fix: "check the path; omit the trailing / for a file")
         }
-        guard !to.isStream else { return try copy(from, options, to: nil) }
+        guard !to.isStream else { return try pipeThroughFilter(from, options, to: nil) }
         let isDirectory: Bool = try self.isDirectory(to.path, at: to)
         guard
             try isDirectory || !to.path.hasSuffix("/") || from.name == nil
@@ -104,20 +104,20 @@ struct FileCopy {
             let exists: Bool = try name.map { try self.isDirectory("\(to.path)/\($0)", at: to) } ?? true
             options.hasDirectory = { exists && $0.count == (from.name == nil ? 0 : 1) }
         }
-        try copy(from, options, to: try tarProcess(.unpack, in: directory, at: to))
+        try pipeThroughFilter(from, options, to: try tarProcess(.unpack, in: directory, at: to))
     }
 
     /// Sets the safety rules for files that are copied from a workload into a local directory.
     private static func applySafetyRules(_ directory: String, _ options: inout TarFilter.Options) {
         options.dropsPrivileges = true
-        func kind(of path: TarFilter.Path) -> mode_t? {
+        func fileType(of path: TarFilter.Path) -> mode_t? {
             let bytes: [UInt8] = Array(([Array(directory.utf8)] + path).joined(separator: "/".utf8))
             var status = stat()
             let exists: Bool = lstat(bytes.map { CChar(truncatingIfNeeded: $0) } + [0], &status) == 0
             return exists ? status.st_mode & S_IFMT : nil
         }
-        options.hasDirectory = { $0.isEmpty || kind(of: $0) == S_IFDIR }
-        options.hasFile = { kind(of: $0) == S_IFREG }
+        options.hasDirectory = { $0.isEmpty || fileType(of: $0) == S_IFDIR }
+        options.hasFile = { fileType(of: $0) == S_IFREG }
         // Don't allow a top-level symbolic link to a directory, because the next copy to the same destination would be written
         // into that directory.
         options.allowsTopLink = { bytes in
@@ -134,7 +134,9 @@ struct FileCopy {
     /// Packs the source, and pipes it through the filter.
     ///
     /// - Parameter writer: the process that unpacks the stream, or nil to write it to standard output.
-    private func copy(_ from: CopyLocation, _ options: TarFilter.Options, to writer: ChildProcess?) throws {
+    private func pipeThroughFilter(
+        _ from: CopyLocation, _ options: TarFilter.Options, to writer: ChildProcess?
+    ) throws {
         let reader: ChildProcess = try tarProcess(.pack, in: from.parent, at: from)
         let packing: (process: pid_t, pipe: Int32) = try FileCopy.start(reader, piping: STDOUT_FILENO)
         let unpacking: (process: pid_t, pipe: Int32)? = try writer.map {

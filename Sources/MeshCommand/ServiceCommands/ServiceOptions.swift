@@ -7,7 +7,7 @@ struct StopOptions: ParsableArguments {
     @Option(name: [.customShort("t", allowingJoined: true), .long], help: RequestOption.timeout.help)
     var timeout: String?
 
-    func lifecycle() throws(ValidationError) -> LifecycleOptions {
+    func lifecycleOptions() throws(ValidationError) -> LifecycleOptions {
         let request = ProjectRequest(verb: .stop, options: timeout.map { [.timeout: [$0]] } ?? [:])
         try request.validate()
         return request.lifecycle
@@ -23,7 +23,7 @@ struct ReplacementOptions: ParsableArguments {
     @Flag(name: [.customShort("V"), .long], help: RequestOption.renewAnonVolumes.help) var renewAnonVolumes:
         Bool = false
 
-    func apply(_ request: inout ProjectRequest) {
+    func applyOptions(to request: inout ProjectRequest) {
         request.set([
             .noDeps: noDeps, .forceRecreate: forceRecreate, .alwaysRecreateDeps: alwaysRecreateDeps,
             .noRecreate: noRecreate,
@@ -42,7 +42,7 @@ struct AttachOptions: ParsableArguments {
     @Flag(help: RequestOption.noLogPrefix.help) var noLogPrefix: Bool = false
     @Flag(help: RequestOption.timestamps.help) var timestamps: Bool = false
 
-    func apply(_ request: inout ProjectRequest) {
+    func applyOptions(to request: inout ProjectRequest) {
         request.set([
             .abortOnExit: abortOnContainerExit, .abortOnFailure: abortOnContainerFailure,
             .attachDependencies: attachDependencies,
@@ -54,7 +54,7 @@ struct AttachOptions: ParsableArguments {
 
 extension NameSpecification {
     /// Returns the names of options that scripts pass to docker compose, and that mesh accepts but ignores.
-    static func ignored(_ names: String...) -> NameSpecification {
+    static func ignoredOptionNames(_ names: String...) -> NameSpecification {
         NameSpecification(names.map { $0.count == 1 ? .customShort(Character($0)) : .customLong($0) })
     }
 }

@@ -40,7 +40,7 @@ struct FoldOptions: ParsableArguments {
     }
 
     /// Returns the footer that says how many workloads were hidden, or an empty string if none were.
-    func note(on count: Int) -> String {
+    func hiddenWorkloadsNote(count: Int) -> String {
         count == 0 ? "" : "system workloads hidden: \(count); use --all to show them\n"
     }
 }

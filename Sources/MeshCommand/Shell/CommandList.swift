@@ -32,20 +32,20 @@ enum CommandList {
         """
 
     /// Returns every command under its current name, with each group before its members.
-    static func all(below group: any ParsableCommand.Type = Mesh.self, named path: [String] = [])
+    static func allCommands(below group: any ParsableCommand.Type = Mesh.self, named path: [String] = [])
         -> [(words: [String], command: any ParsableCommand.Type)]
     {
         var found: [(words: [String], command: any ParsableCommand.Type)] = []
         for command in group.configuration.subcommands {
             if path.isEmpty, olderSpellings.contains(where: { $0 == command }) { continue }
             let words = path + [command._commandName]
-            found += [(words, command)] + all(below: command, named: words)
+            found += [(words, command)] + allCommands(below: command, named: words)
         }
         return found
     }
 
     /// Returns the overview or the full command list if `words` requests one, and otherwise nil.
-    static func text(for words: [String]) -> String? {
+    static func helpText(for words: [String]) -> String? {
         switch words {
         case [], ["help"], ["--help"], ["-h"]: overview
         case ["help", "all"], ["help", "--all"], ["help", "-a"]: wholeList
@@ -55,7 +55,7 @@ enum CommandList {
 
     /// The text of `mesh help all`. It uses the same headings and columns as all other help texts, because `Deploy/manual` parses it.
     private static var wholeList: String {
-        let commands = all()
+        let commands = allCommands()
         var text = """
             OVERVIEW: \(Mesh.configuration.abstract)
 
@@ -64,21 +64,21 @@ enum CommandList {
             USAGE: mesh <subcommand>
 
             OPTIONS:
-            \(row("--version", "Show the version."))\(row("-h, --help", "Show the most common commands."))
+            \(helpRow("--version", "Show the version."))\(helpRow("-h, --help", "Show the most common commands."))
             SUBCOMMANDS:
 
             """
         for (words, command) in commands {
-            text += row(words.joined(separator: " "), command.configuration.abstract)
+            text += helpRow(words.joined(separator: " "), command.configuration.abstract)
         }
         text += "\nOLDER SPELLINGS:\n"
         for (words, command) in commands where olderSpellings.contains(where: { $0 == command }) {
-            text += row(command._commandName, "The same as mesh \(words.joined(separator: " ")).")
+            text += helpRow(command._commandName, "The same as mesh \(words.joined(separator: " ")).")
         }
         return text
     }
 
-    static func row(_ term: String, _ meaning: String) -> String {
+    static func helpRow(_ term: String, _ meaning: String) -> String {
         var (text, line) = ("", "  " + term + String(repeating: " ", count: max(1, 23 - term.count)))
         for word in meaning.split(separator: " ") {
             if line.count + word.count >= 80 {

@@ -18,27 +18,29 @@ protocol NamingCommand: ParsableCommand {
 protocol VolumeNamingCommand: NamingCommand {}
 
 enum NameQualifier {
-    private static func isBind(_ name: String?, of command: any ParsableCommand) -> Bool {
+    private static func isBindMountPath(_ name: String?, of command: any ParsableCommand) -> Bool {
         command is any VolumeNamingCommand && name.map(BindMountPathMap.isPath) == true
     }
 
     /// Replaces unqualified names and bind mount paths with `NAMESPACE/NAME`, and returns the new arguments and the command
     /// parsed from them.
-    static func qualify(_ given: [String], of parsed: any ParsableCommand) throws -> (
+    static func qualifyNames(_ given: [String], of parsed: any ParsableCommand) throws -> (
         [String], any ParsableCommand
     ) {
         guard var command = parsed as? any NamingCommand,
-            command.subjectNames.contains(where: { $0?.contains("/") == false || isBind($0, of: parsed) })
+            command.subjectNames.contains(where: {
+                $0?.contains("/") == false || isBindMountPath($0, of: parsed)
+            })
         else { return (given, parsed) }
-        let project: ProjectNames? = try ProjectNames(.current())
+        let project: CurrentProjectNames? = try CurrentProjectNames(.current())
         var words: [String] = given
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
-                let full = isBind(name, of: command)
+                let full = isBindMountPath(name, of: command)
                     ? BindMountPathMap(.current()).volume(at: name, namespace: project?.namespace)
-                        ?? project?.volume(ofBind: name)
+                        ?? project?.volumeName(forBindPath: name)
                     : command is any VolumeNamingCommand
-                        ? project?.volume(called: name) : project?.workload(called: name)
+                        ? project?.qualifiedVolumeName(for: name) : project?.qualifiedWorkloadName(for: name)
             else { continue }
             // Try each occurrence and parse again, because the same word may also be an option's value or a program's argument.
             for (index, word) in words.enumerated() where word == name || word.hasSuffix("=" + name) {

@@ -5,7 +5,7 @@ import HostSupport
 
 enum UnknownCommand {
     /// Returns an error with a suggestion for an unknown command. Returns nil if `words` names a command, or if an option precedes it.
-    static func failure(_ words: some Sequence<String>) -> CommandError? {
+    static func errorWithSuggestion(for words: some Sequence<String>) -> CommandError? {
         var command: any ParsableCommand.Type = Mesh.self
         var path: [String] = []
         for word in words {
@@ -16,8 +16,9 @@ enum UnknownCommand {
                     $0._commandName == word || $0.configuration.aliases.contains(word)
                 })
             else {
-                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? suggestion(by: word, after: path)
-                return CommandError("\"\(word)\" is not a \(text(path)) command", fix: fix, exitCode: 64)
+                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? suggestion(for: word, inGroup: path)
+                return CommandError(
+                    "\"\(word)\" is not a \(commandName(path)) command", fix: fix, exitCode: 64)
             }
             command = next
             path.append(word)
@@ -25,23 +26,23 @@ enum UnknownCommand {
         return nil
     }
 
-    private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
+    private static func commandName(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
 
     /// Suggests the intended command: a synonym in this group, the same command in another group, or a correction of a typo.
-    private static func suggestion(by word: String, after path: [String]) -> String {
-        let commands: [[String]] = CommandList.all().map(\.words)
+    private static func suggestion(for word: String, inGroup path: [String]) -> String {
+        let commands: [[String]] = CommandList.allCommands().map(\.words)
         let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
         let others = commands.filter { $0.last == word }
         if let synonym = synonyms[word]?.first(where: siblings.contains) {
-            return "did you mean \(text(path + [synonym]))?"
+            return "did you mean \(commandName(path + [synonym]))?"
         }
         if !others.isEmpty, path.isEmpty || others.contains([word]) {
-            return "did you mean \(others.map(text).joined(separator: ", or "))?"
+            return "did you mean \(others.map(commandName).joined(separator: ", or "))?"
         }
         let moved = path.isEmpty ? CommandList.olderSpellings.map { $0._commandName } : []
         if let near = Spelling.closestMatch(to: word, in: siblings + moved) {
             let words = moved.contains(near) ? commands.first { $0.last == near } : nil
-            return "did you mean \(text(words ?? path + [near]))?"
+            return "did you mean \(commandName(words ?? path + [near]))?"
         }
         return path.isEmpty ? "see mesh --help" : "use one of: \(siblings.joined(separator: ", "))"
     }

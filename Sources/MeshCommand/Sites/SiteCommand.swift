@@ -22,14 +22,14 @@ struct SiteList: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        SiteList.answer(
-            try RunnerClient.connectIfWorkloadsExist(options.directories.value).map {
+        SiteList.makeOutput(
+            for: try RunnerClient.connectIfWorkloadsExist(options.directories.value).map {
                 try SiteReport($0).rows
             } ?? [],
             json: options.json)
     }
 
-    static func answer(_ rows: [SiteReport.Row], json: Bool) -> CommandOutput {
+    static func makeOutput(for rows: [SiteReport.Row], json: Bool) -> CommandOutput {
         var table = Table(["SITE", "WORKLOAD", "CERTIFICATE", "ENDS", "STATE"])
         var members: [JSON] = []
         for row in rows {
@@ -46,15 +46,15 @@ struct SiteList: Command {
                 row.address, row.route.call.spelling, issuer, end.map { String($0.prefix(10)) } ?? "",
                 row.state.displayName + (problem.map { ": \($0)" } ?? ""),
             ])
-            func text(_ value: String?) -> JSON { value.map { .text($0) } ?? .null }
+            func textOrNull(_ value: String?) -> JSON { value.map { .text($0) } ?? .null }
             members.append(
                 .object([
                     "address": .text(row.address), "name": .text(row.name),
                     "workload": .text(row.route.workload.description),
                     "port": .number(Int(row.route.call.port ?? 0)), "certificate": .text(issuer),
-                    "ends": text(end),
-                    "obtained_by": text(row.host), "state": .text(row.state.displayName),
-                    "error": text(problem?.what), "fix": text(problem?.fix),
+                    "ends": textOrNull(end),
+                    "obtained_by": textOrNull(row.host), "state": .text(row.state.displayName),
+                    "error": textOrNull(problem?.what), "fix": textOrNull(problem?.fix),
                 ]))
         }
         if json { return CommandOutput(text: "\(JSON.object(["sites": .list(members)]))\n") }
@@ -96,7 +96,7 @@ struct SiteRenew: Command {
         try report.requestCertificates(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
         let rows = try report.waitUntilSettled(
             graceMilliseconds: 0, timeoutMilliseconds: 300_000, for: isChosen)
-        var answer = SiteList.answer(rows, json: options.json)
+        var answer = SiteList.makeOutput(for: rows, json: options.json)
         answer.exitCode = rows.allSatisfy { $0.state == .served } ? 0 : 1
         return answer
     }

@@ -32,8 +32,10 @@ struct Split: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = try WorkloadName(argument: workload)
-        let given = try SplitGrammar.shares(shares)
-        guard clear || !given.isEmpty else { return try SplitReport(name, paths).answer(json: options.json) }
+        let given = try SplitGrammar.parseShares(shares)
+        guard clear || !given.isEmpty else {
+            return try SplitReport(name, paths).makeOutput(json: options.json)
+        }
         var draft = try PolicyDraft(following: paths)
         if clear, !draft.document.splits.contains(where: { $0.workload == name }) {
             let others = draft.document.splits.map(\.workload.description).joined(separator: ", ")
@@ -47,15 +49,15 @@ struct Split: Command {
         let done =
             clear
             ? "removed the traffic split of \(name)"
-            : "split the traffic to \(name) by version: \(SplitGrammar.percent(given))"
-        var answer = rollout.answer(done, notes: draft.notes, json: options.json)
-        if !clear { answer.warning += try SplitReport(name, paths).warning(of: given) }
+            : "split the traffic to \(name) by version: \(SplitGrammar.percentagesText(given))"
+        var answer = rollout.makeOutput(done, notes: draft.notes, json: options.json)
+        if !clear { answer.warning += try SplitReport(name, paths).versionMismatchWarnings(for: given) }
         return answer
     }
 }
 
 enum SplitGrammar {
-    static func shares(_ words: [String]) throws(CommandError) -> [TrafficSplit.VersionWeight] {
+    static func parseShares(_ words: [String]) throws(CommandError) -> [TrafficSplit.VersionWeight] {
         var shares: [TrafficSplit.VersionWeight] = []
         for word in words {
             let parts = word.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
@@ -88,13 +90,14 @@ enum SplitGrammar {
     }
 
     /// Formats the shares as percentages of their sum, such as `1.4: 95 %, 2.0: 5 %`.
-    static func percent(_ shares: [TrafficSplit.VersionWeight]) -> String {
+    static func percentagesText(_ shares: [TrafficSplit.VersionWeight]) -> String {
         let whole = shares.reduce(0) { $0 + Int($1.weight) }
-        return shares.map { "\($0.version): \(percent(Int($0.weight), of: whole))" }.joined(separator: ", ")
+        return shares.map { "\($0.version): \(percentageText(part: Int($0.weight), total: whole))" }.joined(
+            separator: ", ")
     }
 
     /// Formats `part` as a percentage of `whole`, with one decimal place unless that digit is 0.
-    static func percent(_ part: Int, of whole: Int) -> String {
+    static func percentageText(part: Int, total whole: Int) -> String {
         guard whole > 0 else { return "-" }
         let tenths = (part * 1000 + whole / 2) / whole
         return tenths % 10 == 0 ? "\(tenths / 10) %" : "\(tenths / 10).\(tenths % 10) %"

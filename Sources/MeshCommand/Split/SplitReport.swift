@@ -63,7 +63,7 @@ struct SplitReport {
     }
 
     /// Returns a warning for each version that has a share but isn't running, and for each running version that has no share.
-    func warning(of shares: [TrafficSplit.VersionWeight]) -> String {
+    func versionMismatchWarnings(for shares: [TrafficSplit.VersionWeight]) -> String {
         let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
         let taken = Set(running.compactMap { place.shareIndex(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")
@@ -78,7 +78,7 @@ struct SplitReport {
         return (missing + idle).map { Table.sanitized($0) + "\n" }.joined()
     }
 
-    func answer(json isJSON: Bool) throws -> CommandOutput {
+    func makeOutput(json isJSON: Bool) throws -> CommandOutput {
         guard let split else {
             throw CommandError(
                 "\(name) has no traffic split: any instance can receive any flow",
@@ -107,14 +107,14 @@ struct SplitReport {
             let why = leftOut.first { place.shareIndex(of: VersionPrefix(stated: $0.key)) == index }?.value
             table.addRow([
                 split.shares[index].version,
-                SplitGrammar.percent(Int(split.shares[index].weight), of: whole),
-                SplitGrammar.percent(counts[index], of: all), "\(counts[index])",
+                SplitGrammar.percentageText(part: Int(split.shares[index].weight), total: whole),
+                SplitGrammar.percentageText(part: counts[index], total: all), "\(counts[index])",
                 why.map { "an instance \($0)" } ?? "",
             ])
         }
         let note: String =
             isHTTP
             ? "SEEN counts connections, but HTTP ports are split by request; see mesh status CALLER\n" : ""
-        return CommandOutput(text: table.text + note, warning: warning(of: split.shares))
+        return CommandOutput(text: table.text + note, warning: versionMismatchWarnings(for: split.shares))
     }
 }

@@ -26,7 +26,7 @@ struct StateExportCommand: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
+        let slot = try StateCommandTarget(subject, in: options.directories.paths).singleReplicaDirectory()
         // Verify that the directory holds a state store before locking it. The user may have named any directory, and locking
         // creates a file in it and restricts the directory's mode.
         guard try StateVerificationReport(reading: slot).group != nil else {

@@ -45,14 +45,16 @@ enum StateExportFile {
                         contents.records.append(.init(sequence: 0, type: type, payload: payload))
                     }
                 }
-            } catch { throw damaged(path, error) }
+            } catch { throw damagedFileError(path, error) }
             bytes = try FileContent.read(file, named: path, atMost: 1 << 20)
         }
-        do { try reader.verifyComplete() } catch { throw damaged(path, error) }
+        do { try reader.verifyComplete() } catch { throw damagedFileError(path, error) }
         return contents
     }
 
-    private static func damaged(_ path: String, _ error: StateExportReader.MalformedExport) -> CommandError {
+    private static func damagedFileError(_ path: String, _ error: StateExportReader.MalformedExport)
+        -> CommandError
+    {
         CommandError("\(path): \(error)", fix: "use another export", exitCode: 2)
     }
 }

@@ -50,7 +50,7 @@ struct StateImportCommand: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let workload = try StateSubject(subject, in: paths).workload()
+        let workload = try StateCommandTarget(subject, in: paths).workload()
         let contents = try StateExportFile.read(file)
         let kind = consistency ?? contents.kind
         let group = try StateGroupID.expected(of: workload, kind, paths)
@@ -70,10 +70,10 @@ struct StateImportCommand: Command {
             "\(directory)/slot-0", StateLogConfiguration(group: group, fsync: .none))
         var taken = contents
         if kind == .strong || contents.kind == .strong || withoutUsers {
-            try InitialState(kind: kind, files: group, hasUsers: !withoutUsers).write(
+            try InitialReplicaWriter(kind: kind, files: group, hasUsers: !withoutUsers).write(
                 contents, to: &log, beneath: directory)
         } else {
-            if writesAsNew { taken = try renewed(contents, log.directory) }
+            if writesAsNew { taken = try contentsAsNewWrites(contents, log.directory) }
             try log.writeAndClose(taken)
         }
         let json = JSON.object([
@@ -83,7 +83,7 @@ struct StateImportCommand: Command {
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }
 
-    private func renewed(
+    private func contentsAsNewWrites(
         _ contents: StateLogContents, _ directory: StateDirectory
     ) throws(CommandError) -> StateLogContents {
         let seed = UInt64.random(in: .min ... .max)

@@ -25,7 +25,7 @@ struct StateInit: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let workload = try StateSubject(subject, in: paths).workload()
+        let workload = try StateCommandTarget(subject, in: paths).workload()
         let directory = paths.stateDataDirectory(workload)
         let isNew: Bool
         do {

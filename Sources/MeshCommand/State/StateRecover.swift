@@ -34,7 +34,7 @@ struct StateRecover: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let text = StateSubject(subject, in: paths)
+        let text = StateCommandTarget(subject, in: paths)
         let workload = try text.workload()
         let files = try StateGroupID.expected(of: workload, .strong, paths)
         let slots = try text.replicaDirectories()
@@ -47,7 +47,8 @@ struct StateRecover: Command {
             for old in slots { moved.append(try moveAside(old)) }
             var log = try SynchronousStateLog(
                 "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
-            try InitialState(kind: .strong, files: files).write(contents, to: &log, beneath: directory)
+            try InitialReplicaWriter(kind: .strong, files: files).write(
+                contents, to: &log, beneath: directory)
             report =
                 "\(workload) was recovered from \(slot), up to \(location); you can start the workload now\n"
                 + moved.map { "kept: \($0)\n" }.joined()

@@ -21,7 +21,7 @@ struct StateRepair: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let slot = try StateSubject(subject, in: options.directories.paths).singleReplicaDirectory()
+        let slot = try StateCommandTarget(subject, in: options.directories.paths).singleReplicaDirectory()
         guard let group = try StateVerificationReport(reading: slot).group else {
             throw CommandError(
                 "\(slot) holds no state", fix: "specify another workload or directory", exitCode: 2)

@@ -23,7 +23,7 @@ struct StateVerify: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let slots = try StateSubject(subject, in: options.directories.paths).replicaDirectories()
+        let slots = try StateCommandTarget(subject, in: options.directories.paths).replicaDirectories()
         let verdicts = try slots.map { (slot) throws(CommandError) in try StateVerdict(slot) }
         guard verdicts.contains(where: \.holdsState) else {
             throw CommandError(

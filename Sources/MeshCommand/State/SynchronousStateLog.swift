@@ -23,7 +23,7 @@ struct SynchronousStateLog {
     }
 
     /// Writes `chunks` as the log's snapshot.
-    mutating func restore(_ chunks: [[UInt8]]) throws(CommandError) {
+    mutating func writeSnapshot(_ chunks: [[UInt8]]) throws(CommandError) {
         guard log.beginSnapshot() != nil else {
             throw CommandError(
                 "cannot start a snapshot of the state in \(directory.path) now", fix: "try again")

@@ -43,7 +43,7 @@ struct FlowRecordTail {
         self.workload = workload
         self.paths = paths
         self.json = json
-        let files = FlowRecordTail.files(workload, paths)
+        let files = FlowRecordTail.activeRecordFiles(workload, paths)
         if files.isEmpty {
             let instances = try Instance.instances(matching: workload, in: paths)
             // Reject another user's workload: root can see its socket here, but its records are in that user's state directory.
@@ -58,13 +58,13 @@ struct FlowRecordTail {
         }
     }
 
-    private static func files(_ workload: String, _ paths: MeshPaths) -> [FlowRecordFile] {
+    private static func activeRecordFiles(_ workload: String, _ paths: MeshPaths) -> [FlowRecordFile] {
         FlowRecordFile.all(in: paths).filter { !$0.isRotated && $0.matchesName(workload) }
     }
 
     /// Returns the formatted events that were recorded since the last call.
     mutating func newLines() -> String {
-        for file in FlowRecordTail.files(workload, paths) where followers[file.path] == nil {
+        for file in FlowRecordTail.activeRecordFiles(workload, paths) where followers[file.path] == nil {
             followers[file.path] = (file, RecordFileFollower(path: file.path, fromEnd: false))
         }
         var text = ""

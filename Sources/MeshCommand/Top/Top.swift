@@ -41,7 +41,7 @@ struct Top: Command {
     func run() throws {
         if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
-        var view = try view()
+        var view = try makeDomainView()
         var own = TopSampler(paths: view.paths, workload: subject.workload)
         let milliseconds = Int(interval * 1_000)
         let query = HostQuery(
@@ -69,7 +69,8 @@ struct Top: Command {
                 others[$0] == .null || others[$0] == nil && view.isUnreachable($0)
             }
             let table =
-                text((view.includesOwn ? [(nil, try own.sampleReport())] : []) + reports, own: view.own)
+                tableText(
+                    (view.includesOwn ? [(nil, try own.sampleReport())] : []) + reports, localHost: view.own)
                 + silent.map { "\($0) is not responding\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fittedToTerminal(table) + "\u{1B}[J" : table + "\n"
@@ -78,7 +79,7 @@ struct Top: Command {
         }
     }
 
-    private func view() throws -> DomainQuerySession {
+    private func makeDomainView() throws -> DomainQuerySession {
         let paths = options.directories.paths
         return try DomainQuerySession(hosts.value, paths, about: subject.workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(subject.workload ?? "")
@@ -86,7 +87,7 @@ struct Top: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var view = try view()
+        var view = try makeDomainView()
         let reports: [(host: String?, report: JSON)] = try TopSampler.collectReports(
             of: subject.workload, in: &view)
         let list = JSON.list(
@@ -97,14 +98,14 @@ struct Top: Command {
             "requests": .list(RequestsReport.rows(in: reports)),
         ])
         return view.addingHostWarnings(
-            CommandOutput(text: options.json ? "\(json)\n" : text(reports, own: view.own)))
+            CommandOutput(text: options.json ? "\(json)\n" : tableText(reports, localHost: view.own)))
     }
 
     /// Formats the table.
     ///
     /// - Parameter reports: each host's `TopSampler` report. Cells are looked up by column title, because another release may have
     ///   different columns.
-    private func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
+    private func tableText(_ reports: [(host: String?, report: JSON)], localHost own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
         let rows = reports.flatMap { host, report in
             report["rows"].list.map { $0.taggedWithHost(host ?? own) }
@@ -133,7 +134,7 @@ struct Top: Command {
         }
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
-            + table.text + fold.note(on: rows.count - shown.count)
+            + table.text + fold.hiddenWorkloadsNote(count: rows.count - shown.count)
             + RequestsReport.tableText(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
     }
 

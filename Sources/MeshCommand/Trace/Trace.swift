@@ -55,7 +55,7 @@ struct Trace: Command {
     private func searchFlows() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)
-        let unread = records.files(options.directories.paths).forEachLine { file, line in
+        let unread = records.recordFiles(options.directories.paths).forEachLine { file, line in
             let isWanted = wanted.withUnsafeBytes { line.index(of: $0) != nil }
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }
             search.addIfMatching(json, workload: file.workload, instance: file.instance)

@@ -22,7 +22,7 @@ struct RotationDryRun {
     let asked: Int
     let problems: [Problem]
 
-    init(_ change: Change, _ identities: [IdentityReport]) {
+    init(_ change: Change, _ identities: [SidecarCertificateReport]) {
         asked = identities.count
         problems = identities.flatMap { identity -> [Problem] in
             let subject = "\(identity.instance.workload) (\(identity.instance.label))"
@@ -41,14 +41,14 @@ struct RotationDryRun {
     private static func removedRootProblems(_ subject: String, _ report: JSON, _ roots: [String]) -> [Problem]
     {
         var problems: [Problem] = []
-        func check(_ root: String?, _ who: String) {
+        func checkRoot(_ root: String?, _ who: String) {
             guard let root, !roots.contains(root) else { return }
             problems.append(Problem(subject: subject, text: "\(who) depends on the root \(root)"))
         }
         let issuer = report["chain"].list.first { $0["kind"].text == "issuer" }
-        check(issuer?["issuer_key_id"].text, "its certificate")
+        checkRoot(issuer?["issuer_key_id"].text, "its certificate")
         for peer in report["peers"].list {
-            check(peer["root_key_id"].text, "the certificate of its peer \(peer["identity"].text ?? "?")")
+            checkRoot(peer["root_key_id"].text, "the certificate of its peer \(peer["identity"].text ?? "?")")
         }
         return problems
     }
@@ -77,7 +77,7 @@ struct RotationDryRun {
     }
 
     /// Formats the result for users: one line per problem, or a line saying that there are none.
-    func text(_ stage: String) -> String {
+    func reportText(stage: String) -> String {
         guard !problems.isEmpty else {
             return "\(stage): no workload would be cut off; checked \(asked) instances on this host and "
                 + "their peers\n"

@@ -19,7 +19,7 @@ enum SignatureRenewal {
     /// - Parameter isEnding: returns whether a certificate's signatures will no longer be accepted.
     /// - Returns: the names of the workloads whose orders this host's operator key couldn't sign.
     @discardableResult
-    static func signAgain(
+    static func signOrdersAgain(
         _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
     ) throws -> [String] {
         guard FileStatus(paths.managedWorkloadDirectory(SignatureRenewal.state)) != nil,
@@ -36,7 +36,8 @@ enum SignatureRenewal {
             else { continue }
             let isFormer = !place.hasPrefix(PlacementOrder.keyPrefix)
             // Don't renew the removal order of a host that has since rejoined.
-            if case .host(let name, PlacementOrder.removedDuty, _) = order.subject, try isAlive(name, runner)
+            if case .host(let name, PlacementOrder.removedDuty, _) = order.subject,
+                try isHostAlive(name, runner)
             {
                 continue
             }
@@ -95,7 +96,7 @@ enum SignatureRenewal {
         (try? runner.sendRequest(.orderAfter(key))) ?? .done
     }
 
-    private static func isAlive(_ name: String, _ runner: RunnerClient) throws(CommandError) -> Bool {
+    private static func isHostAlive(_ name: String, _ runner: RunnerClient) throws(CommandError) -> Bool {
         guard case .hosts(let hosts) = try runner.sendRequest(.hosts) else { return false }
         return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
     }

@@ -27,7 +27,7 @@ struct TrustInstall: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let bytes = try FileContent.read(grant, atMost: Limits.trustGrantBytesMaximum + 1)
-        if let bundle = try? TrustBundle(canonical: bytes) { return try install(bundle, paths) }
+        if let bundle = try? TrustBundle(canonical: bytes) { return try installTrustBundle(bundle, paths) }
         let given: TrustGrant
         do { given = try TrustGrant(canonical: bytes) } catch {
             throw CommandError(
@@ -43,11 +43,11 @@ struct TrustInstall: Command {
         }
         let current = try TrustFiles(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
-        if !isSameDomain { try DomainChange.requireNoRunningWorkloads(paths) }
-        if isSameDomain { return try renew(given, secret, paths) }
-        DomainChange.stopNode(paths)
-        try DomainChange.moveAside(paths, current)
-        try DomainChange.write(given, secret, paths)
+        if !isSameDomain { try TrustDomainSwitch.requireNoRunningWorkloads(paths) }
+        if isSameDomain { return try renewIssuer(given, secret, paths) }
+        TrustDomainSwitch.stopNode(paths)
+        try TrustDomainSwitch.moveDomainFilesAside(paths, current)
+        try TrustDomainSwitch.installGrant(given, issuerKey: secret, paths)
         if options.json {
             let facts: JSON = .object([
                 "host": .text(given.issuer.identity?.description ?? ""),
@@ -63,7 +63,7 @@ struct TrustInstall: Command {
     }
 
     /// Installs a new issuer certificate of this host's domain. The node and workloads keep running.
-    private func renew(
+    private func renewIssuer(
         _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
         let current = try TrustFiles(paths)?.bundle
@@ -84,16 +84,21 @@ struct TrustInstall: Command {
         {
             return answer
         }
-        if let answer = try refusal(of: bundle, instances) { return answer }
+        if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
         let given = TrustGrant(bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
-        try TrustLock.hold(paths) { () throws(CommandError) in try DomainChange.write(given, secret, paths) }
-        return try rehearsal.renew(
-            instances, "install",
-            "renewed this host's issuer certificate for \(bundle.trustDomain), signed by the root key \(root)",
+        try TrustLock.withLock(paths) { () throws(CommandError) in
+            try TrustDomainSwitch.installGrant(given, issuerKey: secret, paths)
+        }
+        return try rehearsal.renewCertificatesAndReport(
+            instances, stage: "install",
+            summary:
+                "renewed this host's issuer certificate for \(bundle.trustDomain), signed by the root key \(root)",
             bundle)
     }
 
-    private func install(_ bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> CommandOutput {
+    private func installTrustBundle(_ bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError)
+        -> CommandOutput
+    {
         guard let current = try TrustFiles(paths), current.bundle.id == bundle.id else {
             throw CommandError(
                 "\(grant) is a bundle of another trust domain",
@@ -115,13 +120,13 @@ struct TrustInstall: Command {
                 fix: "renew the issuer first: mesh trust request, sign and install")
         }
         let instances = try Instance.all(in: paths)
-        if let answer = try refusal(of: bundle, instances) { return answer }
+        if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
         let left = try signAgain(under: bundle, paths)
-        try TrustLock.hold(paths) { () throws(CommandError) in
+        try TrustLock.withLock(paths) { () throws(CommandError) in
             try KeyFiles.replace(paths.trustBundleFile, bundle.encoded)
         }
-        var answer = try rehearsal.renew(
-            instances, "install", "installed trust bundle version \(bundle.sequence)", bundle)
+        var answer = try rehearsal.renewCertificatesAndReport(
+            instances, stage: "install", summary: "installed trust bundle version \(bundle.sequence)", bundle)
         answer.warning += left
         return answer
     }
@@ -135,10 +140,10 @@ struct TrustInstall: Command {
             bundle.signingRoot(of: certificate) == nil
         }
         do {
-            if let key = try? PolicyKey.installed(paths), !isEnding(key.certificate) {
+            if let key = try? PolicyKey.loadInstalled(paths), !isEnding(key.certificate) {
                 try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
             }
-            let left = try SignatureRenewal.signAgain(paths, where: isEnding)
+            let left = try SignatureRenewal.signOrdersAgain(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
             return Table.sanitized(
                 "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it "
@@ -153,7 +158,7 @@ struct TrustInstall: Command {
         }
     }
 
-    private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
+    private func bundlePreflightReport(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
         -> CommandOutput?
     {
         try rehearsal.preflightReport(

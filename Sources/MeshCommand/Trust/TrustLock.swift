@@ -4,7 +4,9 @@ import Workloads
 
 /// Keeps the issuer from reading the domain's files while they are being changed.
 enum TrustLock {
-    static func hold<T>(_ paths: MeshPaths, _ body: () throws(CommandError) -> T) throws(CommandError) -> T {
+    static func withLock<T>(_ paths: MeshPaths, _ body: () throws(CommandError) -> T) throws(CommandError)
+        -> T
+    {
         let path = paths.trustLockFile
         let lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else {

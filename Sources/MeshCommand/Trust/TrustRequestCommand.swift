@@ -23,7 +23,7 @@ struct TrustRequestCommand: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let name = host ?? TrustRequestCommand.hostName()
+        let name = host ?? TrustRequestCommand.defaultHostName()
         guard WorkloadName.isDNSLabel(name) else {
             throw CommandError(
                 "\(name) is not a single label of a-z, 0-9 and -", fix: "specify a host name with --host")
@@ -59,7 +59,7 @@ struct TrustRequestCommand: Command {
         return try KeyFiles.readKey(paths.issuerKeyFile)
     }
 
-    private static func hostName() -> String {
+    private static func defaultHostName() -> String {
         ownHostName().lowercased().split(separator: ".").first.map(String.init) ?? ""
     }
 }

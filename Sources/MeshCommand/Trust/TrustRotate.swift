@@ -34,7 +34,7 @@ struct RotationOptions: ParsableArguments {
     var isLocal: Bool { directory == nil }
 
     /// Returns the directory that holds the root's key and the trust bundle.
-    func root() throws(CommandError) -> RootKeyDirectory {
+    func rootDirectory() throws(CommandError) -> RootKeyDirectory {
         let root = RootKeyDirectory(path: directory ?? paths.trustDirectory)
         guard FileStatus(root.rootKeyFile) != nil else {
             throw CommandError(
@@ -64,10 +64,10 @@ struct RotationOptions: ParsableArguments {
             _ = try OperatorKey.create(
                 paths, files.bundle, by: root, for: key.certificate.contents.names, days: 365)
         }
-        if let key = try? PolicyKey.installed(paths), isEnding(key.certificate) {
+        if let key = try? PolicyKey.loadInstalled(paths), isEnding(key.certificate) {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
-        try SignatureRenewal.signAgain(paths, where: isEnding)
+        try SignatureRenewal.signOrdersAgain(paths, where: isEnding)
         if try StoredPolicies.allPolicies(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
@@ -79,7 +79,8 @@ struct RotationOptions: ParsableArguments {
     func finishStage(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(CommandError)
         -> CommandOutput
     {
-        try rehearsal.renew(isLocal ? try Instance.all(in: paths) : [], stage, what, bundle)
+        try rehearsal.renewCertificatesAndReport(
+            isLocal ? try Instance.all(in: paths) : [], stage: stage, summary: what, bundle)
     }
 }
 
@@ -99,7 +100,7 @@ struct DryRunOptions: ParsableArguments {
     func preflightReport(
         _ stage: String, _ change: RotationDryRun.Change, _ instances: [Instance]
     ) throws(CommandError) -> CommandOutput? {
-        let rehearsal = RotationDryRun(change, IdentityReport.fetch(instances))
+        let rehearsal = RotationDryRun(change, SidecarCertificateReport.fetch(instances))
         let isRefused = !rehearsal.problems.isEmpty && !force
         guard isRehearsal || isRefused else { return nil }
         let exitCode: Int32 = rehearsal.problems.isEmpty ? 0 : 1
@@ -115,12 +116,12 @@ struct DryRunOptions: ParsableArguments {
             ? "mesh: \(stage) is refused; wait until these workloads have renewed (mesh identity renew), "
                 + "or use --force\n"
             : ""
-        return CommandOutput(text: rehearsal.text(stage), exitCode: exitCode, warning: refusal)
+        return CommandOutput(text: rehearsal.reportText(stage: stage), exitCode: exitCode, warning: refusal)
     }
 
     /// Makes the instances renew their certificates, and returns a report of the completed stage.
-    func renew(
-        _ instances: [Instance], _ stage: String, _ what: String, _ bundle: TrustBundle
+    func renewCertificatesAndReport(
+        _ instances: [Instance], stage: String, summary what: String, _ bundle: TrustBundle
     ) throws(CommandError) -> CommandOutput {
         // Contact the node so that it notices the new trust bundle. Without workloads, it would otherwise do so only when the
         // next one starts.
@@ -128,12 +129,12 @@ struct DryRunOptions: ParsableArguments {
             node.send(.status)
             _ = node.receive(within: 5)
         }
-        var outcomes = InstanceOutcomes(json: report.json)
-        for (instance, result) in zip(instances, CertificateRenewalRequest.send(instances)) {
+        var outcomes = InstanceCommandResults(json: report.json)
+        for (instance, result) in zip(instances, CertificateRenewalRequest.renewAndWait(instances)) {
             switch result {
             case .success(let json):
                 let version: Int = json["bundle"].integer ?? 0
-                outcomes.add(
+                outcomes.addSuccess(
                     instance,
                     OutcomeText(
                         "certificate renewed, using trust bundle version \(version)",
@@ -169,12 +170,12 @@ extension KeyFiles {
 }
 
 extension RootKeyDirectory {
-    func key(_ file: String) throws(CommandError) -> SigningKeyPair {
+    func readSigningKey(_ file: String) throws(CommandError) -> SigningKeyPair {
         SigningKeyPair(seed: try KeyFiles.readKey(file))
     }
 
     /// Replaces the trust bundle. If `hosts` is given, also writes the bundle to that path, for installation on other hosts.
-    func replaceBundle(_ bundle: TrustBundle, for hosts: String?) throws(CommandError) {
+    func replaceBundle(_ bundle: TrustBundle, exportingTo hosts: String?) throws(CommandError) {
         if let hosts { try KeyFiles.create(hosts, bundle.encoded) }
         try KeyFiles.replace(bundleFile, bundle.encoded)
     }

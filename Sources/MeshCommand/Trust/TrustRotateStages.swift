@@ -21,7 +21,7 @@ struct TrustRotateAdd: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        let root = try options.root()
+        let root = try options.rootDirectory()
         let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count == 1 else {
             throw CommandError(
@@ -45,17 +45,17 @@ struct TrustRotateAdd: Command {
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
-        try replace(following, root)
+        try replaceTrustBundle(following, root)
         return try options.finishStage(
             "add",
             "added the new root key \(key.publicKey.keyID.hex) to \(bundle.trustDomain); next: mesh trust rotate sign"
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
     }
 
-    private func replace(_ bundle: TrustBundle, _ root: RootKeyDirectory) throws(CommandError) {
-        guard options.isLocal else { return try root.replaceBundle(bundle, for: out) }
-        try TrustLock.hold(options.paths) { () throws(CommandError) in
-            try root.replaceBundle(bundle, for: nil)
+    private func replaceTrustBundle(_ bundle: TrustBundle, _ root: RootKeyDirectory) throws(CommandError) {
+        guard options.isLocal else { return try root.replaceBundle(bundle, exportingTo: out) }
+        try TrustLock.withLock(options.paths) { () throws(CommandError) in
+            try root.replaceBundle(bundle, exportingTo: nil)
         }
     }
 }
@@ -69,7 +69,7 @@ struct TrustRotateSign: Command {
     @OptionGroup var options: RotationOptions
 
     func makeOutput() throws -> CommandOutput {
-        let root = try options.root()
+        let root = try options.rootDirectory()
         let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw CommandError(
@@ -82,8 +82,8 @@ struct TrustRotateSign: Command {
             return answer
         }
         // The key files may already have been swapped by an earlier attempt that was interrupted afterwards.
-        let isSwapped = try root.key(root.rootKeyFile).publicKey == newest.signingKey
-        let key = try root.key(isSwapped ? root.rootKeyFile : root.nextKeyFile)
+        let isSwapped = try root.readSigningKey(root.rootKeyFile).publicKey == newest.signingKey
+        let key = try root.readSigningKey(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
             throw CommandError(
                 "\(root.nextKeyFile) is not the key of the newest root",
@@ -95,7 +95,7 @@ struct TrustRotateSign: Command {
             try KeyFiles.move(root.rootKeyFile, root.oldKeyFile)
             try KeyFiles.move(root.nextKeyFile, root.rootKeyFile)
         }
-        if options.isLocal { try TrustLock.hold(options.paths, change) } else { try change() }
+        if options.isLocal { try TrustLock.withLock(options.paths, change) } else { try change() }
         if options.isLocal { try options.signAgain(under: [newest]) }
         return try options.finishStage(
             "sign",
@@ -132,14 +132,14 @@ struct TrustRotateRemove: Command {
     @Option(help: "With --root: the bundle file to write for the hosts.") var out = "mesh-trust.bundle"
 
     func makeOutput() throws -> CommandOutput {
-        let root = try options.root()
+        let root = try options.rootDirectory()
         let bundle = try root.readTrustBundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw CommandError(
                 "no rotation is in progress: the trust bundle has only one root certificate",
                 fix: "run mesh trust rotate add first")
         }
-        guard try root.key(root.rootKeyFile).publicKey == newest.signingKey else {
+        guard try root.readSigningKey(root.rootKeyFile).publicKey == newest.signingKey else {
             throw CommandError(
                 "cannot remove the old root certificate: the hosts' issuers are still signed by the old root",
                 fix: "run mesh trust rotate sign first")
@@ -157,11 +157,11 @@ struct TrustRotateRemove: Command {
                 "cannot create the new trust bundle: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
-            try TrustLock.hold(options.paths) { () throws(CommandError) in
-                try root.replaceBundle(following, for: nil)
+            try TrustLock.withLock(options.paths) { () throws(CommandError) in
+                try root.replaceBundle(following, exportingTo: nil)
             }
         } else {
-            try root.replaceBundle(following, for: out)
+            try root.replaceBundle(following, exportingTo: out)
         }
         unlink(root.oldKeyFile)
         return try options.finishStage(

@@ -43,7 +43,9 @@ struct TrustSign: Command {
                 fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
-        if let spec = try? OperatingKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }
+        if let spec = try? OperatingKeyRequest(canonical: bytes) {
+            return try signKeyRequest(spec, bundle, key)
+        }
         let spec: IssuerCertificateRequest
         do { spec = try IssuerCertificateRequest(canonical: bytes) } catch {
             throw CommandError(
@@ -82,7 +84,7 @@ struct TrustSign: Command {
                 """)
     }
 
-    private func sign(
+    private func signKeyRequest(
         _ spec: OperatingKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
     ) throws -> CommandOutput {
         guard spec.domain == bundle.id else {

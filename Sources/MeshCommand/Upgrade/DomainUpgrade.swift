@@ -84,12 +84,12 @@ final class DomainUpgrade {
     }
 
     /// Prints each host's plan. An obstacle on any host stops the upgrade before anything has changed.
-    func makePlans() throws {
+    func planAndPrintUpgrades() throws {
         for host in hosts {
             var plan = JSON.null
             try CommandError.withHostPrefix(host) { try sendRequest(host, request) { plan = $0 } }
-            try print(host + ":")
-            for line in plan["lines"].list { try print("  " + (line.text ?? "")) }
+            try printProgress(host + ":")
+            for line in plan["lines"].list { try printProgress("  " + (line.text ?? "")) }
             plans.append(plan.taggedWithHost(host))
             staying += plan["stays"].integer ?? 0
             guard plan["current"].bool != true else { continue }
@@ -97,20 +97,20 @@ final class DomainUpgrade {
         }
     }
 
-    func carryOut() throws {
+    func upgradeHosts() throws {
         guard !due.isEmpty else { return }
-        try print("")
+        try printProgress("")
         var leading: [String] = []
         do {
             for (host, files) in due {
-                if try upgrade(host, files: files, takesLeaders: host == due.last?.host) > 0 {
+                if try upgradeHost(host, files: files, includingLeaders: host == due.last?.host) > 0 {
                     leading.append(host)
                 }
                 done.append(host)
             }
             for host in leading {
                 done.removeAll { $0 == host }
-                _ = try upgrade(host, files: [], takesLeaders: true)
+                _ = try upgradeHost(host, files: [], includingLeaders: true)
                 done.append(host)
             }
         } catch {
@@ -122,11 +122,13 @@ final class DomainUpgrade {
                     "\(failure.fix.isEmpty ? "see mesh check" : failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat "
                     + "this command to continue, or specify the previous release to roll back")
         }
-        try print("upgraded: \(done.sorted().joined(separator: ", "))")
+        try printProgress("upgraded: \(done.sorted().joined(separator: ", "))")
     }
 
     /// Upgrades one host. Returns the number of strong state leaders on it that haven't been upgraded yet.
-    private func upgrade(_ host: String, files: [ReleaseFile], takesLeaders: Bool) throws -> Int {
+    private func upgradeHost(_ host: String, files: [ReleaseFile], includingLeaders takesLeaders: Bool) throws
+        -> Int
+    {
         var request = request
         request.id = "\(WallTime.current())-\(getpid())"
         request.files = files
@@ -149,7 +151,7 @@ final class DomainUpgrade {
                 heardAt = MonotonicTime.millisecondsExcludingSuspend()
                 guard report != .null else { return }
                 request.skip += 1
-                if let line = report["line"].text { try? print("\(host): \(line)") }
+                if let line = report["line"].text { try? printProgress("\(host): \(line)") }
                 if report["end"].bool == true { end = report }
             }
             if let end { return end }
@@ -162,7 +164,9 @@ final class DomainUpgrade {
         }
     }
 
-    private func sendRequest(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
+    private func sendRequest(_ host: String, _ request: UpgradeRequest, onReport take: (JSON) throws -> Void)
+        throws
+    {
         let pieces = source.chunkReader(of: request.files)
         guard host != own, let socket else {
             return try UpgradeService(paths: paths).handleRequest(request, nextChunk: pieces, send: take)
@@ -183,7 +187,7 @@ final class DomainUpgrade {
         }
     }
 
-    private func print(_ line: String) throws {
+    private func printProgress(_ line: String) throws {
         if !isQuiet { try StandardOutput.write(Array((Table.sanitized(line) + "\n").utf8)) }
     }
 }

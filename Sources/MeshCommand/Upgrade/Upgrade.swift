@@ -59,12 +59,12 @@ struct Upgrade: Command {
         request.debianPackage = source.debianPackage
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
-        try upgrade.makePlans()
+        try upgrade.planAndPrintUpgrades()
         let pins: String = LegacyOrderPinning.upgradeNotes(options.directories.paths).map {
             Table.sanitized($0) + "\n"
         }
         .joined()
-        if !plan { try upgrade.carryOut() }
+        if !plan { try upgrade.upgradeHosts() }
         return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isComplete ? 0 : 1,
             warning: pins + upgrade.notes.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())

@@ -23,7 +23,7 @@ struct RemoteProgram {
     static func run(
         _ kind: HostQuery.Kind, _ order: ProgramExecRequest, spec: WorkloadSpec? = nil, isInteractive: Bool,
         offer given: PeekedStandardInput? = nil,
-        at target: ProgramTarget, _ paths: MeshPaths
+        at target: RemoteProgramTarget, _ paths: MeshPaths
     ) throws -> Never {
         if !target.reportsReads { given?.warnOfUndeliveredInput(on: target.host) }
         let offer: PeekedStandardInput? = target.reportsReads ? given : nil
@@ -47,12 +47,12 @@ struct RemoteProgram {
                 signals: InterceptedSignals.makeSignalDescriptor(
                     InterceptedSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
                 hasInput: isInteractive || offer != nil, offer: offer)
-            return try program.relay()
+            return try program.relayUntilExit()
         }
         ExecSession.exitLikeProgram(.program(waitStatus: status))
     }
 
-    private mutating func relay() throws -> Int32 {
+    private mutating func relayUntilExit() throws -> Int32 {
         terminal?.enterRawMode()
         defer { terminal?.restoreMode() }
         var misses = 0

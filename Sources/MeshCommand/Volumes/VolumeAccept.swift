@@ -53,7 +53,7 @@ struct VolumeAccept: Command {
         return VolumeOutcome(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText("accepted with its current contents", json: "is accepted as it is")
-        ).answer(json: options.json)
+        ).makeOutput(json: options.json)
     }
 
     private func resolveSplit(_ split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts) throws
@@ -72,6 +72,6 @@ struct VolumeAccept: Command {
             OutcomeText(
                 "now stored on \(host); the conflicting data on \(others) will be set aside under another name",
                 json: "has its home on \(host), and the data on \(others) will be set aside")
-        ).answer(json: options.json)
+        ).makeOutput(json: options.json)
     }
 }

@@ -54,7 +54,7 @@ struct VolumeBackup: Command {
             throw CommandError("the data of \(self.volume) is on \(home)", fix: "run this command on \(home)")
         }
         let volume = try ManagedVolume.named(self.volume, in: paths)
-        guard let file else { return try backUp(volume, paths) }
+        guard let file else { return try runConfiguredBackup(volume, paths) }
         // Require a regular file, because the archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
         if let status = FileStatus(file), !status.isRegular || FilePath.directory(of: file) == "/dev" {
             throw CommandError("\(file) is not a regular file", fix: "specify a file's name", exitCode: 64)
@@ -78,11 +78,11 @@ struct VolumeBackup: Command {
                 )
                 + "\n"
         }
-        return outcome.answer(
+        return outcome.makeOutput(
             json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
     }
 
-    private func backUp(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
+    private func runConfiguredBackup(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         let own = ImageServerWorkload.localHostName(paths)
         let group = try VolumeGroup.localAndDomainGroups(paths).first {
             $0.volumes.contains(volume.qualifiedName) && ($0.home.isEmpty || $0.home == own)
@@ -93,7 +93,7 @@ struct VolumeBackup: Command {
                 fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
-        return VolumeOutcome(volume, OutcomeText("backed up", json: "is backed up")).answer(
+        return VolumeOutcome(volume, OutcomeText("backed up", json: "is backed up")).makeOutput(
             json: options.json)
     }
 

@@ -27,7 +27,7 @@ struct VolumeOutcome {
         self.outcome = outcome
     }
 
-    func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
+    func makeOutput(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
         let text =
             json
             ? "\(JSON.object(["volume": .text(volume.qualifiedName), "done": .bool(true), "outcome": .text(outcome.json)]).addingMembers(facts))"

@@ -56,7 +56,8 @@ struct VolumeEdits: Command {
         if discard { return output(try edits.discardBlockedEdits().map { ($0, "discarded") }, bind) }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
         let found: RelocatedBindMount.Edits = edits.preview(including: chosen)
-        let advice = EditAdvice(bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
+        let advice = BlockedEditAdvice(
+            bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.error(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
@@ -80,7 +81,7 @@ struct VolumeEdits: Command {
         guard rest.openFiles.isEmpty else { throw advice.error(of: rest) }
         try edits.deliverOverwritingConflicts(including: chosen)
         rest.databases = found.databases
-        if !rest.databases.isEmpty, case (let what, let fix) = advice.problem(with: rest) {
+        if !rest.databases.isEmpty, case (let what, let fix) = advice.blockingProblem(with: rest) {
             result.warning += Table.sanitized("mesh: \(CommandError(what, fix: fix))") + "\n"
             result.exitCode = 1
         }
@@ -103,10 +104,10 @@ struct VolumeEdits: Command {
 
     private func editedDirectory(of target: EditTarget, _ paths: MeshPaths) throws -> String {
         if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolvingSymlinks(".")) }
-        if let project = try ProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
+        if let project = try CurrentProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
             let checkout = project.checkout,
             let found = target.mount.map({ MountRoles.directory(ofBind: $0, in: checkout) })
-                ?? project.directory(ofBind: volume)
+                ?? project.bindDirectory(forVolume: volume)
         {
             return found
         }

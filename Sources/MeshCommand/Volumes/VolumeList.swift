@@ -53,7 +53,7 @@ struct VolumeList: Command {
                 Row(volume: $0, host: status.host, users: [])
             }
         }
-        let rows = try rows(groups, hosts, held.map(\.record).filter(\.isCopy), own: own) + aside
+        let rows = try volumeRows(groups, hosts, held.map(\.record).filter(\.isCopy), own: own) + aside
         let binds: [String: String] = BindMountPathMap(paths).all
         let hasBinds: Bool = rows.contains { binds[$0.volume] != nil }
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
@@ -105,7 +105,7 @@ struct VolumeList: Command {
             warning: warning)
     }
 
-    private func rows(
+    private func volumeRows(
         _ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ copies: [VolumeRecord], own: String
     ) throws -> [Row] {
         let paths = options.directories.paths

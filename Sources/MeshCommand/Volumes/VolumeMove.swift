@@ -32,7 +32,7 @@ struct VolumeMove: Command {
             guard group.copyCandidateHosts(in: try hosts.allHosts()).contains(host), hostStatus.duty == .open
             else {
                 throw CommandError(
-                    "cannot move \(group.title) to \(host): \(try group.ineligibilityReason(to: hostStatus, hosts))",
+                    "cannot move \(group.title) to \(host): \(try group.ineligibilityReason(for: hostStatus, hosts))",
                     fix: "choose another host")
             }
             outcome = try GroupMove(group, to: host, hosts).perform(

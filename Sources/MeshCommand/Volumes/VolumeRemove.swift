@@ -17,13 +17,13 @@ struct VolumeRemove: Command {
     func makeOutput() throws -> CommandOutput {
         let removal: VolumeRemoval = try VolumeRemoval(of: names, options.directories.value)
         try removal.waitUntilHostsReportRemoval()
-        return removal.answer(json: options.json)
+        return removal.makeOutput(json: options.json)
     }
 }
 
 extension VolumeRemoval {
-    func answer(json: Bool) -> CommandOutput {
-        let lines: [String] = outcomes.map { VolumeOutcome($0.volume, $0.text).answer(json: json).text }
+    func makeOutput(json: Bool) -> CommandOutput {
+        let lines: [String] = outcomes.map { VolumeOutcome($0.volume, $0.text).makeOutput(json: json).text }
         return CommandOutput(text: lines.joined(), warning: warning)
     }
 }

@@ -54,8 +54,10 @@ struct VolumeRestore: Command {
         }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)
         return CommandOutput(
-            text: done.restored.map { VolumeOutcome($0.volume, $0.outcome).answer(json: options.json).text }
-                .joined(),
+            text: done.restored.map {
+                VolumeOutcome($0.volume, $0.outcome).makeOutput(json: options.json).text
+            }
+            .joined(),
             exitCode: done.isInEffect ? 0 : 1,
             warning: done.remarks.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
@@ -64,7 +66,7 @@ struct VolumeRestore: Command {
         guard let at else { return .newest }
         let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
         if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }
-        let text: String = LogTime.fromLocalZone(at.split(separator: " ").joined(separator: "T"))
+        let text: String = LogTime.convertingLocalTimeToUTC(at.split(separator: " ").joined(separator: "T"))
         let now: WallTime = WallTime.current()
         // Reject a number without a unit, because it could mean a row of the list or a time of day.
         guard isUnixTime || Double(at) == nil, let time = LogTime.parse(text, now: now) else {

@@ -43,25 +43,25 @@ package struct Planner {
     package func plan(_ intent: Intent, _ facts: DomainFacts) -> PlannerResult {
         let draft = PlanDraft(facts, defect: defect)
         var refusal: PlanRefusal?
-        do throws(PlanRefusal) { try Planner.fill(draft, for: intent) } catch { refusal = error }
+        do throws(PlanRefusal) { try Planner.addOperations(to: draft, for: intent) } catch { refusal = error }
         guard draft.openQuestions.isEmpty else { return .needs(draft.openQuestions) }
         return refusal.map(PlannerResult.refusal) ?? .operations(draft.plan)
     }
 
-    private static func fill(_ draft: PlanDraft, for intent: Intent) throws(PlanRefusal) {
+    private static func addOperations(to draft: PlanDraft, for intent: Intent) throws(PlanRefusal) {
         switch intent {
         case .apply(let project, let options): try ProjectPlanner(draft, project, options).plan()
-        case .update(let specs, let scope): Rollout.update(specs, in: scope, draft)
-        case .share: try WorkloadSharing(nil, draft).addOperations()
+        case .update(let specs, let scope): Rollout.planImageUpdate(specs, in: scope, draft)
+        case .share: try WorkloadDomainTransfer(nil, draft).addOperations()
         case .rehome(let name, let movable, let refused):
-            Rollout.rehome(name, movable: movable, refused: refused, draft)
-        case .reset(let state): ResetPlanner.plan(state, draft)
+            Rollout.planHomeHostChange(name, movable: movable, refusingHosts: refused, draft)
+        case .reset(let state): VolumeResetPlanner.plan(state, draft)
         case .start(let names, let named, let options):
-            try LifecyclePlanner(draft, options).start(names, named: named)
+            try LifecyclePlanner(draft, options).planStart(names, explicitlyNamed: named)
         case .change(let change, let selection, let options):
             try LifecyclePlanner(draft, options).plan(change, selection)
         case .down(let names, let volumes, let options):
-            try LifecyclePlanner(draft, options).down(names, volumes: volumes)
+            try LifecyclePlanner(draft, options).planDown(names, volumes: volumes)
         case .discard(let names, let data, let options): try RemovalPlanner(draft, names, options).plan(data)
         case .run(let run): try RunPlanner(draft, run).plan()
         }

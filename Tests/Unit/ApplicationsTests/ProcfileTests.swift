@@ -28,7 +28,7 @@ import Testing
     func reads(_ end: String) throws {
         let text = ProcfileTests.text.split(separator: "\n", omittingEmptySubsequences: false).joined(
             separator: end)
-        let programs = try Procfile.read(text, variables: ["A=1"])
+        let programs = try Procfile.parsePrograms(text, variables: ["A=1"])
         #expect(
             programs.map(\.command) == [
                 ["/bin/sh", "-c", "gunicorn app:app --bind 0.0.0.0:$PORT"], ["python3", "worker.py"],
@@ -38,14 +38,14 @@ import Testing
             programs[0].settings.map { "\($0.key) \($0.value)" } == [
                 "serves any", "accepts *", "publish 127.0.0.1:5000:5000", "calls job-worker",
             ])
-        #expect(throws: FileNote.self) { try Procfile.read("web: a\nnothing\n", variables: []) }
-        #expect(throws: FileNote.self) { try Procfile.read("# nothing\n", variables: []) }
+        #expect(throws: FileNote.self) { try Procfile.parsePrograms("web: a\nnothing\n", variables: []) }
+        #expect(throws: FileNote.self) { try Procfile.parsePrograms("# nothing\n", variables: []) }
     }
 
     @Test("a quote of a variable may span lines", arguments: ["\n", "\r\n"])
     func longValues(_ end: String) {
         let text = ["KEY=\"a", "b=", "c\"", "OPEN='x", "B='y'"].joined(separator: end)
-        #expect(ProcfileEnvFile.read(text) == ["KEY=a\nb=\nc", "OPEN='x", "B=y"])
+        #expect(ProcfileEnvFile.parseVariables(text) == ["KEY=a\nb=\nc", "OPEN='x", "B=y"])
     }
 
     @Test("a unit's variables are read as systemd does", arguments: ["\n", "\r\n"])
@@ -55,7 +55,7 @@ import Testing
             "export D='1", "2'", "E=",
         ]
         #expect(
-            EnvironmentFile.read(lines.joined(separator: end)) == [
+            SystemdEnvironmentFile.parseVariables(lines.joined(separator: end)) == [
                 "ARGS=--one=1   --two=2", #"B=a\nb$c\"#, "C=xy # z", "D=1\n2", "E=",
             ])
     }
@@ -63,10 +63,10 @@ import Testing
     @Test("variables are read with their quotes")
     func variables() {
         let text = "A=1\n# no\nexport B = \"x \\\"y\\\"\\n\"\nC='a # b'\nD=\n=no\n"
-        #expect(ProcfileEnvFile.read(text) == ["A=1", "B=x \"y\"\n", "C=a # b", "D="])
+        #expect(ProcfileEnvFile.parseVariables(text) == ["A=1", "B=x \"y\"\n", "C=a # b", "D="])
         let noted = "A=\"x\"  # note\nB='a # b' # c\nC=a # b\nD=\"x\"#y\nE=\"a\\\"b\" # c\n"
         #expect(
-            ProcfileEnvFile.read(noted) == [
+            ProcfileEnvFile.parseVariables(noted) == [
                 "A=x", "B=a # b", "C=a # b", "D=\"x\"#y", "E=a\"b",
             ])
     }

@@ -18,10 +18,10 @@ import Workloads
 
     static func read(
         _ service: String, unit: String = "demo.service", host: HostFacts = host()
-    ) throws(FileNote) -> PlannedProgram {
-        try SystemdServiceReader.read(
+    ) throws(FileNote) -> ImportedProgram {
+        try SystemdServiceReader.parseUnit(
             "[Service]\n" + service, unit: unit, directory: "/etc/systemd/system", host: host,
-            holder: ["hold", "--"])
+            supervisorCommand: ["hold", "--"])
     }
 
     @Test("a command has its prefixes, quotes, specifiers and variables read as systemd reads them")
@@ -155,10 +155,10 @@ import Workloads
     func saved(_ change: @Sendable (String) -> String) throws {
         let text =
             "[Unit]\nDescription=Déjà vu\n[Service]\nExecStart=/bin/a -b \"c  d\"\nUser=ann\n[X-Mesh]\nserves=80"
-        func read(_ text: String, _ name: String) throws -> PlannedProgram {
+        func read(_ text: String, _ name: String) throws -> ImportedProgram {
             #expect(SystemdServiceReader.isServiceUnit(text))
-            return try SystemdServiceReader.read(
-                text, unit: name, directory: "/tmp", host: ServiceReaderTests.host(), holder: [])
+            return try SystemdServiceReader.parseUnit(
+                text, unit: name, directory: "/tmp", host: ServiceReaderTests.host(), supervisorCommand: [])
         }
         let clean = try read(text, "demo.service")
         #expect(clean.command == ["/bin/a", "-b", "c  d"])
@@ -198,8 +198,8 @@ import Workloads
     func initScript() {
         let text = "#!/bin/sh\n### BEGIN INIT INFO\n# Provides: exim4\n### END INIT INFO\n"
         #expect(InitScript.isInitScript(text) && !InitScript.isInitScript("#!/bin/sh\necho"))
-        let program = InitScript.read(
-            path: "/etc/init.d/exim4", host: ServiceReaderTests.host(), holder: ["hold", "--"])
+        let program = InitScript.makeProgram(
+            path: "/etc/init.d/exim4", host: ServiceReaderTests.host(), supervisorCommand: ["hold", "--"])
         #expect(program.name == "exim4" && program.command == ["hold", "--", "/etc/init.d/exim4", "start"])
         #expect(program.environment.contains("SYSTEMCTL_SKIP_REDIRECT=1") && program.notes.isEmpty)
     }

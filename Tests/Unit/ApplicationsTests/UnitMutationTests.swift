@@ -35,16 +35,17 @@ import Testing
             let lineCount = text.lines
                 .count
             precondition(
-                (EnvironmentFile.read(text) + ProcfileEnvFile.read(text)).allSatisfy { $0.utf8.contains(61) })
+                (SystemdEnvironmentFile.parseVariables(text) + ProcfileEnvFile.parseVariables(text))
+                    .allSatisfy { $0.utf8.contains(61) })
             do throws(FileNote) {
                 if SystemdServiceReader.isServiceUnit(text) {
-                    let program = try SystemdServiceReader.read(
+                    let program = try SystemdServiceReader.parseUnit(
                         text, unit: "demo@1.service", directory: "/tmp", host: ServiceReaderTests.host(),
-                        holder: ["hold", "--"])
+                        supervisorCommand: ["hold", "--"])
                     precondition(
                         !program.command.isEmpty && program.notes.allSatisfy { $0.line <= lineCount })
                 } else if Procfile.looksLikeProcfile(text) {
-                    let programs = try Procfile.read(text, variables: [])
+                    let programs = try Procfile.parsePrograms(text, variables: [])
                     precondition(programs.allSatisfy { !$0.command.isEmpty })
                 }
             } catch { precondition((1...max(1, lineCount)).contains(error.line)) }

@@ -43,7 +43,7 @@ struct FileAndProcessTests {
                 "ArchiveRestore": "steps of a script that runs with those ids",
                 "OrphanedLayerCleanup": "steps of a script that runs with those ids",
                 "BindMountOriginDirectory": "a step of a script that runs with those ids",
-                "DockerVolumes": "a step of a script that runs with those ids",
+                "DockerVolumeCopier": "a step of a script that runs with those ids",
             ])
     }
 

@@ -48,7 +48,7 @@ package struct ComposeKey: Sendable {
         case named([ComposeKey])
     }
 
-    package typealias Reader = @Sendable (inout ComposeService, ComposeValue) throws(FileNote) -> Void
+    package typealias Reader = @Sendable (inout ComposeServiceParser, ComposeValue) throws(FileNote) -> Void
 
     package let name: String
     package let fate: Handling
@@ -91,7 +91,7 @@ package struct ComposeFinding: Hashable, Sendable {
 
 // MARK: - Inspecting a file's keys
 
-struct ComposeInspection {
+struct ComposeKeyInspector {
     private(set) var findings: [ComposeFinding] = []
 
     /// Records a finding for each of `entries` and for their nested keys.
@@ -99,14 +99,15 @@ struct ComposeInspection {
     /// - Parameters:
     ///   - path: the key path of the mapping that contains the entries.
     ///   - skips: the keys that are inspected elsewhere.
-    mutating func inspect(
-        _ entries: [ComposeValue.Entry], by keys: [ComposeKey], at path: String, skips: Set<String> = []
+    mutating func inspectEntries(
+        _ entries: [ComposeValue.Entry], allowedKeys keys: [ComposeKey], at path: String,
+        skipping skips: Set<String> = []
     ) {
         for entry in entries where !skips.contains(entry.key) {
             let location = path.isEmpty ? entry.key : "\(path).\(entry.key)"
             guard let row = keys.first(where: { $0.name == entry.key }) else {
                 if !entry.key.hasPrefix("x-") {
-                    addFinding(entry, location, ComposeInspection.unknownKeyRejection(entry, keys))
+                    addFinding(entry, location, ComposeKeyInspector.unknownKeyRejection(entry, keys))
                 }
                 continue
             }
@@ -115,16 +116,16 @@ struct ComposeInspection {
             switch row.content {
             case .value: break
             case .keys(let below):
-                if case .list = entry.value.content, !ComposeInspection.lists.contains(entry.key) {
+                if case .list = entry.value.content, !ComposeKeyInspector.lists.contains(entry.key) {
                     addFinding(
                         entry, location,
                         .refused(
                             "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
                 }
-                inspect(entry.value, by: below, at: location)
+                inspectValue(entry.value, allowedKeys: below, at: location)
             case .named(let below):
                 for named in entry.value.entries {
-                    inspect(named.value, by: below, at: "\(location).\(named.key)")
+                    inspectValue(named.value, allowedKeys: below, at: "\(location).\(named.key)")
                 }
             }
         }
@@ -136,13 +137,14 @@ struct ComposeInspection {
     ]
 
     /// Inspects `value` if it is a mapping, or each of its mappings if it is a list.
-    private mutating func inspect(_ value: ComposeValue, by keys: [ComposeKey], at path: String) {
+    private mutating func inspectValue(_ value: ComposeValue, allowedKeys keys: [ComposeKey], at path: String)
+    {
         let isList = if case .list = value.content { true } else { false }
         guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
         // Skip items such as `- 8080: 80` that YAML misreads as mappings, because the key's parser reports that mistake.
-        for item in value.items where !(isList && item.isAccidentalMapping(unless: names)) {
-            inspect(item.entries, by: keys, at: path)
+        for item in value.items where !(isList && item.isAccidentalMapping(knownKeys: names)) {
+            inspectEntries(item.entries, allowedKeys: keys, at: path)
         }
     }
 

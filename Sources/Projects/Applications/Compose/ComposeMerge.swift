@@ -30,7 +30,10 @@ enum ComposeMerge {
         if over.isNull { return base }
         if isService, path.count == 4, path[2] == "ulimits" { return over }
         if isService, key == "extra_hosts" {
-            return over.with(.list(unique(try normalizedExtraHosts(base) + normalizedExtraHosts(over), key)))
+            return over.withContent(
+                .list(
+                    removingDuplicates(
+                        try normalizedExtraHosts(base) + normalizedExtraHosts(over), forKey: key)))
         }
         if path.count > 2, let separators = isService ? pairs[key] : key == "labels" ? "=" : nil {
             return try mergedMappings(
@@ -49,9 +52,10 @@ enum ComposeMerge {
         switch (base.content, over.content) {
         case (.mapping, .mapping): return try mergedMappings(base, over, path)
         case (.list, _), (_, .list):
-            return over.with(.list(unique(base.items + over.items, isService ? key : "")))
+            return over.withContent(
+                .list(removingDuplicates(base.items + over.items, forKey: isService ? key : "")))
         case _ where isService && ["dns", "dns_search", "env_file", "label_file", "tmpfs"].contains(key):
-            return over.with(.list(unique(base.items + over.items, key)))
+            return over.withContent(.list(removingDuplicates(base.items + over.items, forKey: key)))
         default: return over
         }
     }
@@ -75,40 +79,42 @@ enum ComposeMerge {
                 isDeep ? try merged(entries[index].value, entry.value, at: path + [entry.key]) : entry.value
             entries[index] = ComposeValue.Entry(key: entry.key, line: entry.line, value: value)
         }
-        return over.with(.mapping(entries))
+        return over.withContent(.mapping(entries))
     }
 
     /// Converts a list of pairs to its mapping form. A bare name in `depends_on` gets the default condition.
     private static func longFormMapping(
         _ value: ComposeValue, _ key: String, _ separators: String
     ) throws(FileNote) -> ComposeValue {
-        var entries = try value.pairs(separators: separators)
+        var entries = try value.keyValueEntries(separators: separators)
         if key == "depends_on", case .list = value.content {
             entries = entries.map { entry in
                 let location = entry.value
-                let usual = location.synthesizing([
-                    "condition": location.synthesizing("service_started"),
-                    "required": location.synthesizing("true"),
+                let usual = location.mappingAtSameLocation([
+                    "condition": location.stringAtSameLocation("service_started"),
+                    "required": location.stringAtSameLocation("true"),
                 ])
                 return .init(key: entry.key, line: entry.line, value: usual)
             }
         }
-        return value.with(.mapping(entries))
+        return value.withContent(.mapping(entries))
     }
 
     /// Normalizes `extra_hosts` to a list of `NAME=ADDRESS`.
     private static func normalizedExtraHosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
         var found: [ComposeValue] = []
-        for entry in try value.pairs(separators: "=:") where entry.value.joining != .reset {
+        for entry in try value.keyValueEntries(separators: "=:") where entry.value.joining != .reset {
             for item in entry.value.items {
-                found.append(item.synthesizing("\(entry.key)=\(try item.string("extra_hosts"))"))
+                found.append(
+                    item.stringAtSameLocation("\(entry.key)=\(try item.requireString("extra_hosts"))"))
             }
         }
         return found
     }
 
     /// Merges an included project into the previously included ones, which take precedence where both define the same key.
-    static func including(_ part: ComposeValue, in whole: ComposeValue) throws(FileNote) -> ComposeValue {
+    static func mergingIncluded(_ part: ComposeValue, in whole: ComposeValue) throws(FileNote) -> ComposeValue
+    {
         var whole = whole
         for section in part.entries {
             guard let known = whole[section.key], !known.isNull else {
@@ -119,7 +125,8 @@ enum ComposeMerge {
             let joined = try merged(section.value, known, at: [section.key])
             let order = known.entries + section.value.entries.filter { known[$0.key] == nil }
             whole = whole.setting(
-                section.key, to: joined.with(.mapping(order.compactMap { joined.entry(named: $0.key) })))
+                section.key,
+                to: joined.withContent(.mapping(order.compactMap { joined.entry(named: $0.key) })))
         }
         return whole
     }
@@ -149,13 +156,14 @@ enum ComposeMerge {
     /// Expands the short form `build: DIRECTORY` to `build: {context: DIRECTORY}`.
     private static func longFormBuild(_ value: ComposeValue) -> ComposeValue {
         guard value.text != nil else { return value }
-        return value.with(.mapping([ComposeValue.Entry(key: "context", line: value.line, value: value)]))
+        return value.withContent(
+            .mapping([ComposeValue.Entry(key: "context", line: value.line, value: value)]))
     }
 
     // MARK: Lists
 
     /// Removes duplicate list entries. The last duplicate wins, at the position of the first.
-    static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
+    static func removingDuplicates(_ items: [ComposeValue], forKey key: String) -> [ComposeValue] {
         var found: [ComposeValue] = []
         var positions: [String: Int] = [:]
         for item in items {

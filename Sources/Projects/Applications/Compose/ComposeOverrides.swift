@@ -4,7 +4,7 @@ import Workloads
 
 package struct ComposeOverrides: Sendable {
     /// The options of the compose `run` command.
-    package struct Run: Sendable {
+    package struct RunOptions: Sendable {
         package let service: String
         /// Additional environment variables, each as `NAME=value`.
         package var environment: [String] = []
@@ -30,11 +30,11 @@ package struct ComposeOverrides: Sendable {
     package var ignoresBuildCache: Bool = false
     /// The proxy variables, each as `NAME=value`, that Docker's config file sets by default for all services and builds.
     package var proxyVariables: [String] = []
-    package var run: Run?
+    package var run: RunOptions?
 
     package init() {}
 
-    func profiles(in root: ComposeValue) -> [String] {
+    func profilesOfNamedServices(in root: ComposeValue) -> [String] {
         namedServices.flatMap { root["services"]?[$0]?["profiles"]?.items.compactMap(\.text) ?? [] }
     }
 
@@ -43,7 +43,7 @@ package struct ComposeOverrides: Sendable {
             return root
         }
         if let unknown = counts.keys.sorted().first(where: { services[$0] == nil }) {
-            throw services.note(
+            throw services.errorAtLocation(
                 "there is no service \(unknown) to scale", fix: "use a service from this file")
         }
         var changed: [ComposeValue.Entry] = []
@@ -52,19 +52,20 @@ package struct ComposeOverrides: Sendable {
                 entry.value.entries.isEmpty ? entry.value : try applied(to: entry, project)
             changed.append(ComposeValue.Entry(key: entry.key, line: entry.line, value: value))
         }
-        var whole: ComposeValue = root.setting("services", to: services.with(.mapping(changed)))
+        var whole: ComposeValue = root.setting("services", to: services.withContent(.mapping(changed)))
         // `run -v NAME:/DIR` creates a volume that the file doesn't declare.
         for text in run?.volumes ?? []
         where text.contains(":") && !["/", ".", "~"].contains(where: text.hasPrefix) {
             let name: String = String(text.prefix { $0 != ":" })
-            let declared: ComposeValue = whole["volumes"] ?? root.with(.mapping([]))
+            let declared: ComposeValue = whole["volumes"] ?? root.withContent(.mapping([]))
             let isDeclared: Bool = declared.entries.contains { $0.key == name }
             let prefix: String? = [project.name + "_", project.writtenName + "_"].first(where: name.hasPrefix)
             let key = String(name.dropFirst(prefix?.count ?? 0))
             if !isDeclared {
                 whole = whole.setting(
                     "volumes",
-                    to: declared.setting(name, to: root.synthesizing(["name": root.synthesizing(key)])))
+                    to: declared.setting(
+                        name, to: root.mappingAtSameLocation(["name": root.stringAtSameLocation(key)])))
             }
         }
         return whole
@@ -74,33 +75,39 @@ package struct ComposeOverrides: Sendable {
         -> ComposeValue
     {
         var service: ComposeValue = entry.value
-        var over: ComposeValue = service.with(.mapping([]))
-        func list(_ texts: [String]) -> ComposeValue? {
-            texts.isEmpty ? nil : entry.value.with(.list(texts.map(entry.value.synthesizing)))
+        var over: ComposeValue = service.withContent(.mapping([]))
+        func listValue(_ texts: [String]) -> ComposeValue? {
+            texts.isEmpty ? nil : entry.value.withContent(.list(texts.map(entry.value.stringAtSameLocation)))
         }
-        func text(_ value: String?) -> ComposeValue? { value.map(entry.value.synthesizing) }
+        func textValue(_ value: String?) -> ComposeValue? { value.map(entry.value.stringAtSameLocation) }
         if let count = counts[entry.key] {
             service = service.setting("scale", to: nil)
             over = over.setting(
-                "deploy", to: service.synthesizing(["replicas": service.synthesizing("\(count)")]))
+                "deploy",
+                to: service.mappingAtSameLocation(["replicas": service.stringAtSameLocation("\(count)")]))
         }
-        if forbidsPulls { over = over.setting("pull_policy", to: text("never")) }
+        if forbidsPulls { over = over.setting("pull_policy", to: textValue("never")) }
         if service["build"] != nil, forbidsBuilds {
             let built: String = "\(project.namespace)-\(ProgramName.sanitized(entry.key)):latest"
-            service = service.setting("build", to: nil).setting("image", to: service["image"] ?? text(built))
+            service = service.setting("build", to: nil).setting(
+                "image", to: service["image"] ?? textValue(built))
         } else if service["build"] != nil {
-            let build: ComposeValue = service.with(.mapping([])).setting("args", to: list(buildArguments))
-                .setting("ssh", to: list(buildAgents)).setting(
-                    "no_cache", to: text(ignoresBuildCache ? "true" : nil))
+            let build: ComposeValue = service.withContent(.mapping([])).setting(
+                "args", to: listValue(buildArguments)
+            )
+            .setting("ssh", to: listValue(buildAgents)).setting(
+                "no_cache", to: textValue(ignoresBuildCache ? "true" : nil))
             if !build.entries.isEmpty { over = over.setting("build", to: build) }
         }
         if let run, run.service == entry.key {
-            over = over.setting("environment", to: list(run.environment)).setting("user", to: text(run.user))
-                .setting("working_dir", to: text(run.directory)).setting(
-                    "entrypoint", to: text(run.entrypoint)
-                )
-                .setting("volumes", to: list(run.volumes)).setting(
-                    "cap_drop", to: list(run.droppedCapabilities))
+            over = over.setting("environment", to: listValue(run.environment)).setting(
+                "user", to: textValue(run.user)
+            )
+            .setting("working_dir", to: textValue(run.directory)).setting(
+                "entrypoint", to: textValue(run.entrypoint)
+            )
+            .setting("volumes", to: listValue(run.volumes)).setting(
+                "cap_drop", to: listValue(run.droppedCapabilities))
             // As in docker compose, overriding the entrypoint also clears the service's command.
             if run.entrypoint != nil { service = service.setting("command", to: nil) }
         }

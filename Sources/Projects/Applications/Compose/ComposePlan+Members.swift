@@ -26,11 +26,11 @@ extension ComposePlan {
             gone.insert(entry.key)
             var fate: ComposeKey.Handling
             do throws(ConfigurationError) {
-                let service = try owner(of: entry, guest)
+                let service = try validatedNetworkOwner(of: entry, guest)
                 // Skip the service if the network's owner was itself rejected, and so has no workload.
                 guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
                 if project.hasZeroReplicas(entry.key) { continue }
-                fate = try ComposePlan.join(guest, to: &workloads[index])
+                fate = try ComposePlan.mergeService(guest, into: &workloads[index])
                 moved[guest.configuration.workload] = workloads[index].configuration.workload
             } catch { fate = .refused(error.what, fix: error.fix) }
             let finding = ComposeFinding(
@@ -49,7 +49,8 @@ extension ComposePlan {
 
     /// Follows `network_mode` references to the service that owns the network. Throws if `guest` can't become one of that
     /// service's programs.
-    private func owner(of entry: ComposeValue.Entry, _ guest: ComposeWorkload) throws(ConfigurationError)
+    private func validatedNetworkOwner(of entry: ComposeValue.Entry, _ guest: ComposeWorkload)
+        throws(ConfigurationError)
         -> String
     {
         var (owner, seen) = (entry, Set([entry.key]))
@@ -91,7 +92,7 @@ extension ComposePlan {
         return owner.key
     }
 
-    private static func join(_ guest: ComposeWorkload, to owner: inout ComposeWorkload)
+    private static func mergeService(_ guest: ComposeWorkload, into owner: inout ComposeWorkload)
         throws(ConfigurationError) -> ComposeKey.Handling
     {
         let image = owner.services[0].configuration.image
@@ -116,7 +117,7 @@ extension ComposePlan {
         var joined = owner
         if joined.members.isEmpty {
             joined.members = [owner]
-            var program = try program(of: owner)
+            var program = try makeProgram(of: owner)
             // The first program needs no health check of its own, because the workload's check covers it.
             program.health = nil
             joined.configuration.programs = [program]
@@ -128,7 +129,7 @@ extension ComposePlan {
         }
         let own = joined.configuration
         let other = guest.configuration
-        let program = try program(of: guest)
+        let program = try makeProgram(of: guest)
         joined.members.append(guest)
         joined.configuration.programs.append(program)
         joined.configuration.limits = ResourceLimits(together: [own.limits, other.limits])
@@ -162,7 +163,8 @@ extension ComposePlan {
                 + (isEarly ? "; it starts once \(owner.service) has started, healthy or not" : ""))
     }
 
-    private static func program(of service: ComposeWorkload) throws(ConfigurationError) -> WorkloadProgram {
+    private static func makeProgram(of service: ComposeWorkload) throws(ConfigurationError) -> WorkloadProgram
+    {
         let own = service.configuration
         var program = WorkloadProgram(
             name: try ConfigurationGrammar.validateProgramName(own.workload.name), command: own.command)
@@ -220,7 +222,7 @@ extension ComposeValue {
                     return names.contains { text == "container:" + $0 }
                 })
             else { continue }
-            let named: ComposeValue = mode.with(.text("service:" + owner.key, isPlain: false))
+            let named: ComposeValue = mode.withContent(.text("service:" + owner.key, isPlain: false))
             services = services.setting(entry.key, to: entry.value.setting("network_mode", to: named))
         }
         return setting("services", to: services)

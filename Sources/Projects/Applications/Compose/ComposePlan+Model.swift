@@ -1,4 +1,4 @@
-// Builds the `ComposeModel` of a project.
+// Builds the `NormalizedComposeValue` of a project.
 
 import Identity
 import Primitives
@@ -8,39 +8,46 @@ extension ComposePlan {
     /// Returns the project in the form that `docker compose config` prints.
     ///
     /// - Parameter names: the services to include, along with their dependencies. If empty, includes all enabled services.
-    package func model(of names: [String]) throws(FileNote) -> ComposeModel {
+    package func normalizedConfig(ofServices names: [String]) throws(FileNote) -> NormalizedComposeValue {
         let services: [String: ComposeWorkload] = Dictionary(
             workloads.flatMap(\.services).map { ($0.service, $0) }
         ) { $1 }
-        var shown: [String: ComposeModel] = [:]
+        var shown: [String: NormalizedComposeValue] = [:]
         var pending: [String] = names.isEmpty ? project.services.map(\.key) : names
         while let name = pending.popLast() {
             guard shown[name] == nil, let entry = project.root["services"]?.entry(named: name),
                 project.isEnabled(entry)
             else { continue }
-            let model: ComposeModel = try ServiceModel(entry.value, project, services[name]).model()
+            let model: NormalizedComposeValue = try ComposeServiceNormalizer(
+                entry.value, project, services[name]
+            ).normalizedService()
             shown[name] = model
             pending += model["depends_on"]?.members.map(\.key) ?? []
         }
-        func sources(_ key: String) -> [String] {
-            let mounts: [ComposeModel] = shown.values.flatMap {
+        func referencedSourceNames(_ key: String) -> [String] {
+            let mounts: [NormalizedComposeValue] = shown.values.flatMap {
                 ($0[key]?.items ?? []) + ($0["build"]?[key]?.items ?? [])
             }
             return mounts.filter { $0["type"]?.text ?? "volume" == "volume" }.compactMap {
                 $0.text ?? $0["source"]?.text
             }
         }
-        let top: ComposeModel = .of([
+        let top: NormalizedComposeValue = .makeMapping([
             "name": .text(project.dockerName),
-            "services": ComposeModel.mapping(shown.map { ($0.key, $0.value) }).sorted,
-            "networks": try resources(
-                "networks", shown.values.flatMap { $0["networks"]?.members.map(\.key) ?? [] }),
-            "volumes": try resources("volumes", sources("volumes")),
-            "secrets": try resources("secrets", sources("secrets")),
-            "configs": try resources("configs", sources("configs")),
+            "services": NormalizedComposeValue.mapping(shown.map { ($0.key, $0.value) }).sorted,
+            "networks": try normalizedResources(
+                inSection: "networks",
+                usedNames: shown.values.flatMap { $0["networks"]?.members.map(\.key) ?? [] }),
+            "volumes": try normalizedResources(
+                inSection: "volumes", usedNames: referencedSourceNames("volumes")),
+            "secrets": try normalizedResources(
+                inSection: "secrets", usedNames: referencedSourceNames("secrets")),
+            "configs": try normalizedResources(
+                inSection: "configs", usedNames: referencedSourceNames("configs")),
         ])
         let extensions: [ComposeValue.Entry] = project.root.entries.filter { $0.key.hasPrefix("x-") }
-        return .mapping(top.members + extensions.map { ($0.key, ComposeModel(asWritten: $0.value)) })
+        return .mapping(
+            top.members + extensions.map { ($0.key, NormalizedComposeValue(asWritten: $0.value)) })
     }
 
     /// All profiles that the project's services declare, sorted.
@@ -49,19 +56,21 @@ extension ComposePlan {
         return Set(services.flatMap { $0.value["profiles"]?.items.compactMap(\.text) ?? [] }).sorted()
     }
 
-    private func resources(_ section: String, _ used: [String]) throws(FileNote) -> ComposeModel? {
-        var members: [ComposeModel.Member] = []
+    private func normalizedResources(inSection section: String, usedNames used: [String]) throws(FileNote)
+        -> NormalizedComposeValue?
+    {
+        var members: [NormalizedComposeValue.Member] = []
         for key in Set(used).sorted() {
             let value: ComposeValue? = project.root[section]?[key]
-            var model: ComposeModel = .mapping([])
-            if let value { model = try ComposeModel(value, key: "") ?? model }
-            let formerName: ComposeModel? = model["external"]?["name"]
+            var model: NormalizedComposeValue = .mapping([])
+            if let value { model = try NormalizedComposeValue(value, key: "") ?? model }
+            let formerName: NormalizedComposeValue? = model["external"]?["name"]
             if formerName != nil { model = model.replacing("external", by: .literal("true")) }
             if let file = value?["file"], let path = file.text {
                 model = model.replacing("file", by: .text(file.source.absolutePath(path, home: project.home)))
             }
-            if section == "networks" { model = model.adding("ipam", .mapping([])) }
-            let name: ComposeModel =
+            if section == "networks" { model = model.addingIfAbsent("ipam", .mapping([])) }
+            let name: NormalizedComposeValue =
                 model["name"] ?? formerName
                 ?? .text(model["external"] == nil ? "\(project.dockerName)_\(key)" : key)
             members.append((key, .mapping([("name", name)] + model.members.filter { $0.key != "name" })))
@@ -74,7 +83,7 @@ extension ComposeProject {
     fileprivate var home: String { variables["HOME"] ?? "/" }
 }
 
-private struct ServiceModel {
+private struct ComposeServiceNormalizer {
     private let value: ComposeValue
     private let project: ComposeProject
     /// The service's workload, or nil if the service was rejected.
@@ -86,87 +95,97 @@ private struct ServiceModel {
         self.workload = workload
     }
 
-    func model() throws(FileNote) -> ComposeModel {
-        var model: ComposeModel = try ComposeModel(value, key: "") ?? .mapping([])
-        func set(_ key: String, _ items: [ComposeModel]) {
+    func normalizedService() throws(FileNote) -> NormalizedComposeValue {
+        var model: NormalizedComposeValue = try NormalizedComposeValue(value, key: "") ?? .mapping([])
+        func setList(_ key: String, _ items: [NormalizedComposeValue]) {
             model = model.replacing(key, by: items.isEmpty ? nil : .list(items))
         }
-        func each(_ key: String, _ body: (ComposeValue) throws(FileNote) -> [ComposeModel]) throws(FileNote) {
-            set(key, Array(try (value[key]?.items ?? []).map(body).joined()))
+        func transformItems(
+            _ key: String, _ body: (ComposeValue) throws(FileNote) -> [NormalizedComposeValue]
+        ) throws(FileNote) {
+            setList(key, Array(try (value[key]?.items ?? []).map(body).joined()))
         }
         for key in ["command", "entrypoint"] {
             guard let words = value[key], !words.isNull else { continue }
             let split: [String] =
-                words.text.map { CommandWords($0)?.words ?? [$0] } ?? words.items.compactMap(\.text)
-            model = model.replacing(key, by: .list(split.map(ComposeModel.text)))
+                words.text.map { ComposeCommandSplitter($0)?.words ?? [$0] } ?? words.items.compactMap(\.text)
+            model = model.replacing(key, by: .list(split.map(NormalizedComposeValue.text)))
         }
         for key in ["dns", "dns_search", "tmpfs"] {
-            set(key, (value[key]?.items ?? []).compactMap(\.text).map(ComposeModel.text))
+            setList(key, (value[key]?.items ?? []).compactMap(\.text).map(NormalizedComposeValue.text))
         }
-        set(
+        setList(
             "extra_hosts",
-            try (value["extra_hosts"]?.pairs(separators: "=:") ?? []).map {
+            try (value["extra_hosts"]?.keyValueEntries(separators: "=:") ?? []).map {
                 .text("\($0.key)=\($0.value.text ?? "")")
             })
-        try each("ports", ports)
-        try each("volumes") { (item) throws(FileNote) in [try volume(item)] }
+        try transformItems("ports", normalizedPorts)
+        try transformItems("volumes") { (item) throws(FileNote) in [try normalizedVolume(item)] }
         // A later mount replaces an earlier one at the same target.
-        let mounts: [ComposeModel] = model["volumes"]?.items ?? []
+        let mounts: [NormalizedComposeValue] = model["volumes"]?.items ?? []
         var targets: Set<String?> = []
-        let lastMounts: [String?: ComposeModel] = Dictionary(mounts.map { ($0["target"]?.text, $0) }) { $1 }
-        set(
+        let lastMounts: [String?: NormalizedComposeValue] = Dictionary(
+            mounts.map { ($0["target"]?.text, $0) }
+        ) { $1 }
+        setList(
             "volumes",
             mounts.map { $0["target"]?.text }.filter { targets.insert($0).inserted }.compactMap {
                 lastMounts[$0]
             })
-        try each("devices") { (item) throws(FileNote) in [try device(item)] }
+        try transformItems("devices") { (item) throws(FileNote) in [try normalizedDevice(item)] }
         if let deploy = model["deploy"] {
             model = model.replacing(
-                "deploy", by: deploy.adding("resources", .mapping([])).adding("placement", .mapping([])))
+                "deploy",
+                by: deploy.addingIfAbsent("resources", .mapping([])).addingIfAbsent("placement", .mapping([]))
+            )
         }
         for key in ["secrets", "configs"] {
-            try each(key) { (item) throws(FileNote) in
-                let long: ComposeModel =
-                    if let name = item.text { .of(["source": .text(name)]) } else { try untypedModel(item) }
+            try transformItems(key) { (item) throws(FileNote) in
+                let long: NormalizedComposeValue =
+                    if let name = item.text { .makeMapping(["source": .text(name)]) } else {
+                        try normalizedMapping(item)
+                    }
                 return [
-                    long.adding(
+                    long.addingIfAbsent(
                         "target", key == "secrets" ? .text("/run/secrets/\(long["source"]?.text ?? "")") : nil
                     )
                 ]
             }
         }
         if let test = value["healthcheck"]?["test"]?.text {
-            let words: ComposeModel = .list([.text("CMD-SHELL"), .text(test)])
+            let words: NormalizedComposeValue = .list([.text("CMD-SHELL"), .text(test)])
             model = model.replacing("healthcheck", by: model["healthcheck"]?.replacing("test", by: words))
         }
-        return try model.replacing("environment", by: environment()).replacing("env_file", by: nil)
-            .replacing("build", by: build()).replacing("depends_on", by: dependencies())
-            .replacing("networks", by: networks()).replacing(
-                "ulimits", by: value["ulimits"].map(ComposeModel.init(asWritten:))
+        return try model.replacing("environment", by: normalizedEnvironment()).replacing("env_file", by: nil)
+            .replacing("build", by: normalizedBuild()).replacing("depends_on", by: normalizedDependencies())
+            .replacing("networks", by: normalizedNetworks()).replacing(
+                "ulimits", by: value["ulimits"].map(NormalizedComposeValue.init(asWritten:))
             )
             .sorted
     }
 
-    private func untypedModel(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
-        try ComposeModel(item, key: "") ?? .mapping([])
+    private func normalizedMapping(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
+        try NormalizedComposeValue(item, key: "") ?? .mapping([])
     }
 
-    private func device(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
+    private func normalizedDevice(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
         guard let parts = item.text?.split(separator: ":").map(String.init), let source = parts.first else {
-            return try untypedModel(item)
+            return try normalizedMapping(item)
         }
-        return .of([
+        return .makeMapping([
             "source": .text(source), "target": .text(parts.count > 1 ? parts[1] : source),
             "permissions": .text(parts.count > 2 ? parts[2] : "rwm"),
         ])
     }
 
-    private func environment() throws(FileNote) -> ComposeModel? {
-        var members: [ComposeModel.Member] = try (value["environment"]?.pairs() ?? []).map {
-            ($0.key, $0.value.text.map(ComposeModel.text) ?? .null)
+    private func normalizedEnvironment() throws(FileNote) -> NormalizedComposeValue? {
+        var members: [NormalizedComposeValue.Member] = try (value["environment"]?.keyValueEntries() ?? []).map
+        {
+            ($0.key, $0.value.text.map(NormalizedComposeValue.text) ?? .null)
         }
         if let workload, !workload.configuration.image.name.isEmpty {
-            let resolved: [ComposeModel.Member] = workload.configuration.image.environment.map { variable in
+            let resolved: [NormalizedComposeValue.Member] = workload.configuration.image.environment.map {
+                variable in
                 let name: Substring = variable.prefix { $0 != "=" }
                 return (
                     String(name),
@@ -176,54 +195,58 @@ private struct ServiceModel {
             let names: Set<String> = Set(resolved.map(\.key))
             members = resolved + members.filter { !names.contains($0.key) }
         }
-        return members.isEmpty ? nil : ComposeModel.mapping(members).sorted
+        return members.isEmpty ? nil : NormalizedComposeValue.mapping(members).sorted
     }
 
-    private func build() throws(FileNote) -> ComposeModel? {
+    private func normalizedBuild() throws(FileNote) -> NormalizedComposeValue? {
         guard let given = value["build"], let build = workload?.build else {
-            return try value["build"].map(untypedModel)
+            return try value["build"].map(normalizedMapping)
         }
-        let arguments: [ComposeModel.Member] = build.arguments.map { ($0.key, .text($0.value)) }
-        return try (given.text == nil ? untypedModel(given) : .mapping([])).replacing(
+        let arguments: [NormalizedComposeValue.Member] = build.arguments.map { ($0.key, .text($0.value)) }
+        return try (given.text == nil ? normalizedMapping(given) : .mapping([])).replacing(
             "context", by: .text(build.context)
         )
-        .adding("dockerfile", build.inline == nil ? .text("Dockerfile") : nil)
-        .replacing("args", by: arguments.isEmpty ? nil : ComposeModel.mapping(arguments).sorted).sorted
+        .addingIfAbsent("dockerfile", build.inline == nil ? .text("Dockerfile") : nil)
+        .replacing("args", by: arguments.isEmpty ? nil : NormalizedComposeValue.mapping(arguments).sorted)
+        .sorted
     }
 
-    private func networks() throws(FileNote) -> ComposeModel? {
+    private func normalizedNetworks() throws(FileNote) -> NormalizedComposeValue? {
         guard value["network_mode"] == nil else { return nil }
-        let members: [ComposeModel.Member] = try (value["networks"]?.pairs(separators: "") ?? []).map {
-            (entry) throws(FileNote) in
-            (entry.key, try ComposeModel(entry.value, key: "") ?? .null)
-        }
-        return ComposeModel.mapping(members.isEmpty ? [("default", .null)] : members).sorted
+        let members: [NormalizedComposeValue.Member] = try
+            (value["networks"]?.keyValueEntries(separators: "") ?? []).map {
+                (entry) throws(FileNote) in
+                (entry.key, try NormalizedComposeValue(entry.value, key: "") ?? .null)
+            }
+        return NormalizedComposeValue.mapping(members.isEmpty ? [("default", .null)] : members).sorted
     }
 
-    private func dependencies() throws(FileNote) -> ComposeModel? {
-        var all: ComposeModel = .mapping([])
-        func add(_ name: String, _ entry: ComposeValue?, restarts: Bool) {
-            all = all.adding(
+    private func normalizedDependencies() throws(FileNote) -> NormalizedComposeValue? {
+        var all: NormalizedComposeValue = .mapping([])
+        func addDependency(_ name: String, _ entry: ComposeValue?, restarts: Bool) {
+            all = all.addingIfAbsent(
                 name,
-                .of([
+                .makeMapping([
                     "condition": .text(entry?["condition"]?.text ?? "service_started"),
                     "restart": restarts ? .literal("true") : nil,
-                    "required": .literal("\((try? entry?["required"]?.boolean("required")) ?? true)"),
+                    "required": .literal("\((try? entry?["required"]?.requireBoolean("required")) ?? true)"),
                 ]))
         }
-        for entry in try value["depends_on"]?.pairs(separators: "") ?? [] {
-            add(entry.key, entry.value, restarts: (try? entry.value["restart"]?.boolean("restart")) == true)
+        for entry in try value["depends_on"]?.keyValueEntries(separators: "") ?? [] {
+            addDependency(
+                entry.key, entry.value,
+                restarts: (try? entry.value["restart"]?.requireBoolean("restart")) == true)
         }
         for key in ["links", "volumes_from"] {
             for text in value[key]?.items.compactMap(\.text) ?? [] {
-                add(String(text.prefix { $0 != ":" }), nil, restarts: key == "links")
+                addDependency(String(text.prefix { $0 != ":" }), nil, restarts: key == "links")
             }
         }
-        if let owner = ComposePlan.networkOwner(of: value) { add(owner, nil, restarts: true) }
+        if let owner = ComposePlan.networkOwner(of: value) { addDependency(owner, nil, restarts: true) }
         return all.members.isEmpty ? nil : all.sorted
     }
 
-    private func ports(_ item: ComposeValue) throws(FileNote) -> [ComposeModel] {
+    private func normalizedPorts(_ item: ComposeValue) throws(FileNote) -> [NormalizedComposeValue] {
         let entry: PortEntry =
             if let text = item.text { try PortEntry(short: text, item) } else { try PortEntry(long: item) }
         let address: String? = entry.address?.description
@@ -232,43 +255,44 @@ private struct ServiceModel {
                 range.count == entry.targets.count
                     ? "\(Int(range.lowerBound) + index)" : "\(range.lowerBound)-\(range.upperBound)"
             }
-            return .of([
-                "name": item["name"]?.text.map(ComposeModel.text),
+            return .makeMapping([
+                "name": item["name"]?.text.map(NormalizedComposeValue.text),
                 "mode": .text(item["mode"]?.text ?? "ingress"),
-                "host_ip": address.map(ComposeModel.text), "target": .literal("\(target)"),
-                "published": published.map(ComposeModel.text),
+                "host_ip": address.map(NormalizedComposeValue.text), "target": .literal("\(target)"),
+                "published": published.map(NormalizedComposeValue.text),
                 "protocol": .text(entry.flowProtocol == .udp ? "udp" : "tcp"),
             ])
         }
     }
 
-    private func volume(_ item: ComposeValue) throws(FileNote) -> ComposeModel {
-        func whole(_ path: String) -> ComposeModel {
+    private func normalizedVolume(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
+        func absolutePathValue(_ path: String) -> NormalizedComposeValue {
             .text(item.source.absolutePath(path, home: project.home))
         }
         guard let text = item.text else {
-            let long: ComposeModel = try untypedModel(item)
+            let long: NormalizedComposeValue = try normalizedMapping(item)
             guard long["type"]?.text == "bind", let source = long["source"]?.text else { return long }
-            return long.replacing("source", by: whole(source)).sorted
+            return long.replacing("source", by: absolutePathValue(source)).sorted
         }
         let parts: [String] = text.split(separator: ":").map(String.init)
         let options: [Substring] = parts.count > 2 ? parts[2].split(separator: ",") : []
-        func option(_ isMeant: (Substring) -> Bool) -> ComposeModel? {
+        func firstMountOption(_ isMeant: (Substring) -> Bool) -> NormalizedComposeValue? {
             options.first(where: isMeant).map { .text(String($0)) }
         }
         let isBind: Bool = parts.count > 1 && ["/", ".", "~"].contains(where: text.hasPrefix)
-        let bind: ComposeModel = .of([
-            "selinux": option { $0.lowercased() == "z" },
-            "propagation": option { MountPropagation(String($0)) != nil },
+        let bind: NormalizedComposeValue = .makeMapping([
+            "selinux": firstMountOption { $0.lowercased() == "z" },
+            "propagation": firstMountOption { MountPropagation(String($0)) != nil },
         ])
         let target: String = parts.count > 1 ? parts[1] : text
-        return .of([
+        return .makeMapping([
             "type": .text(isBind ? "bind" : "volume"),
-            "source": isBind ? whole(parts[0]) : parts.count > 1 ? .text(parts[0]) : nil,
+            "source": isBind ? absolutePathValue(parts[0]) : parts.count > 1 ? .text(parts[0]) : nil,
             "target": .text(MountRoles.absolutePath(target, in: "/")),
             "read_only": options.contains("ro") ? .literal("true") : nil,
             "bind": isBind ? bind : nil,
-            "volume": isBind ? nil : .of(["nocopy": options.contains("nocopy") ? .literal("true") : nil]),
+            "volume": isBind
+                ? nil : .makeMapping(["nocopy": options.contains("nocopy") ? .literal("true") : nil]),
         ])
     }
 }

@@ -21,7 +21,7 @@ extension ComposePlan {
         for entry in project.root["services"]?.entries ?? [] where !project.isEnabled(entry) {
             guard let name = try? WorkloadName(namespace: namespace, name: ProgramName.sanitized(entry.key))
             else { continue }
-            for membership in memberships(of: entry, declared) {
+            for membership in networkMemberships(of: entry, declared) {
                 found[membership.network, default: []].append(name)
             }
         }
@@ -33,7 +33,7 @@ extension ComposePlan {
         let declared = declaredNetworks
         for index in workloads.indices {
             workloads[index].networks =
-                services[workloads[index].service].map { memberships(of: $0, declared) } ?? []
+                services[workloads[index].service].map { networkMemberships(of: $0, declared) } ?? []
         }
     }
 
@@ -41,14 +41,14 @@ extension ComposePlan {
         Dictionary((project.root["networks"]?.entries ?? []).map { ($0.key, $0.value) }) { $1 }
     }
 
-    private func memberships(of service: ComposeValue.Entry, _ declared: [String: ComposeValue])
+    private func networkMemberships(of service: ComposeValue.Entry, _ declared: [String: ComposeValue])
         -> [NetworkMembership]
     {
         let value = service.value
-        return ((try? ComposeNames.networks(of: value)) ?? []).map { key in
+        return ((try? ComposeServiceNames.networks(of: value)) ?? []).map { key in
             let external = declared[key]?["external"]
             let isExternal =
-                external?.entries.isEmpty == false || (try? external?.boolean("external")) == true
+                external?.entries.isEmpty == false || (try? external?.requireBoolean("external")) == true
             let name = declared[key]?["name"]?.text ?? external?["name"]?.text ?? (isExternal ? key : nil)
             var membership = NetworkMembership(
                 network: name ?? "\(project.name.lowercased())_\(key)", isNamed: name != nil,

@@ -16,21 +16,22 @@ package struct ComposePlan {
     /// A Caddyfile equivalent to the project's Traefik labels, or empty if there are none.
     package private(set) var caddyfile = ""
 
-    package init(_ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHost)
-    {
+    package init(
+        _ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHostFacilities
+    ) {
         self.project = project
         namespace = project.identity.namespace
-        var inspection = ComposeInspection()
+        var inspection = ComposeKeyInspector()
         let root = project.root
-        inspection.inspect(root.entries, by: ComposeKey.file, at: "", skips: ["services"])
+        inspection.inspectEntries(root.entries, allowedKeys: ComposeKey.file, at: "", skipping: ["services"])
         let services = root["services"]?.entries ?? []
         if services.isEmpty {
             inspection.addFinding(
                 .init(key: "services", line: root.line, value: root), "services",
                 ComposePlan.noServicesRejection(root))
         }
-        let names = ComposeNames(project, namespace: namespace)
-        let host = host.avoiding(ComposeService.fixedPorts(of: project))
+        let names = ComposeServiceNames(project, namespace: namespace)
+        let host = host.excludingPorts(ComposeServiceParser.explicitHostPorts(of: project))
         var proxy = TraefikLabels()
         let openMiddlewares = TraefikLabels.unrestrictedMiddlewares(of: services)
         var matchedExceptions: Set<String> = []
@@ -50,24 +51,25 @@ package struct ComposePlan {
                         fix: "rename one of them"))
                 continue
             }
-            var service = ComposeService(
+            var service = ComposeServiceParser(
                 entry, workload, names: names, project: project, readerContext: readerContext, host: host)
             service.openMiddlewares = openMiddlewares
-            service.read()
-            var own = ComposeInspection()
-            own.inspect(entry.value.entries, by: ComposeKey.service, at: location)
-            own.add(service.findings)
+            service.readAllKeys()
+            var own = ComposeKeyInspector()
+            own.inspectEntries(entry.value.entries, allowedKeys: ComposeKey.service, at: location)
+            own.addOverridingDefaults(service.findings)
             // For a `pre_start` step, keep only the errors, because the step's other findings are reported with its parent service.
             if project.steps.contains(entry.key) { own.removeFindings { !$0.isRefusal } }
             inspection.append(own.findings)
             offers += service.offers + [service.siteSuggestion].compactMap { $0 }
-            proxy.add(service.routes)
+            proxy.addRoutes(service.routes)
             matchedExceptions.formUnion(service.matchedExceptions)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
-        inspection.add(MisplacedSettings(project).findings)
-        inspection.add(ComposePlan.renamedProjectFindings(of: project))
-        inspection.append(ComposePlan.unmatchedExceptions(of: project, besides: matchedExceptions))
+        inspection.addOverridingDefaults(MisplacedMeshSettingsFinder(project).findings)
+        inspection.addOverridingDefaults(ComposePlan.renamedProjectFindings(of: project))
+        inspection.append(
+            ComposePlan.unmatchedMountExceptionFindings(of: project, matched: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)
@@ -134,9 +136,9 @@ package struct ComposePlan {
     }
 }
 
-extension ComposeInspection {
+extension ComposeKeyInspector {
     /// Adds the findings of a key's parser. They replace the default findings for the same keys, but existing rejections are kept.
-    mutating func add(_ told: [ComposeFinding]) {
+    mutating func addOverridingDefaults(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         removeFindings { !$0.isRefusal && keys.contains($0.key) }
         for finding in told { append(finding) }

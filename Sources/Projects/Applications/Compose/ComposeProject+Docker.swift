@@ -14,19 +14,19 @@ extension ComposeProject {
     package var dockerName: String { ComposeProjectIdentity.normalized(identity.name) }
 
     /// The named volumes, except those that `driver_opts` maps to a host directory or to tmpfs.
-    package var namedVolumes: [NamedVolume] { volumes(withOptions: false) }
+    package var namedVolumes: [NamedVolume] { declaredVolumes(withDriverOptions: false) }
 
     /// The volumes that `driver_opts` maps to a host directory or to tmpfs.
-    package var redirectedVolumes: [NamedVolume] { volumes(withOptions: true) }
+    package var redirectedVolumes: [NamedVolume] { declaredVolumes(withDriverOptions: true) }
 
-    private func volumes(withOptions: Bool) -> [NamedVolume] {
+    private func declaredVolumes(withDriverOptions withOptions: Bool) -> [NamedVolume] {
         (root["volumes"]?.entries ?? []).compactMap { entry in
             let options = entry.value["driver_opts"]
             let external = entry.value["external"]
             guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty != withOptions else {
                 return nil
             }
-            let isExternal = external?["name"] != nil || (try? external?.boolean("external")) == true
+            let isExternal = external?["name"] != nil || (try? external?.requireBoolean("external")) == true
             let given = entry.value["name"]?.text ?? external?["name"]?.text
             return NamedVolume(
                 key: entry.key, meshName: volumeName(entry),

@@ -18,7 +18,7 @@ package struct ComposeProject: Sendable {
         @Boxed package var identity: ComposeProjectIdentity?
         package var home: String
         /// Parses a file into one tree per YAML document. Later documents override earlier ones.
-        package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
+        package var tree: (ComposeSourceFile) throws(FileNote) -> [ComposeValue]
         /// Returns a file's text, or nil if the file doesn't exist.
         package var read: (String) throws(FileNote) -> String?
         /// Returns the command that decrypts a file, or nil if the file isn't encrypted.
@@ -31,7 +31,7 @@ package struct ComposeProject: Sendable {
 
         package init(
             variables: [String: String] = [:], profiles: Set<String> = [], name: String? = nil,
-            home: String = "/", tree: @escaping (ComposeSource) throws(FileNote) -> [ComposeValue],
+            home: String = "/", tree: @escaping (ComposeSourceFile) throws(FileNote) -> [ComposeValue],
             read: @escaping (String) throws(FileNote) -> String?
         ) {
             self.variables = variables
@@ -43,7 +43,7 @@ package struct ComposeProject: Sendable {
         }
     }
 
-    package struct GivenName {
+    package struct ProjectNameChoice {
         package let text: String
         /// Whether the name was specified, as opposed to taken from the project's directory.
         package let isExplicit: Bool
@@ -76,26 +76,27 @@ package struct ComposeProject: Sendable {
     ///   - directory: the project's directory, against which relative paths in all these files are resolved.
     package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
         var loader = ComposeFileLoader(readerContext)
-        let trees = try loader.trees(paths, directory: directory)
+        let trees = try loader.parseFiles(paths, directory: directory)
         let identity: ComposeProjectIdentity =
             if let known = readerContext.identity { known } else {
-                ComposeProjectIdentity(writtenName: try loader.name(in: trees, directory: directory).text)
+                ComposeProjectIdentity(
+                    writtenName: try loader.projectName(in: trees, directory: directory).text)
             }
         let named: String = identity.writtenName
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProjectIdentity.normalized(named)
         let joined: ComposeValue = try readerContext.overrides.applied(
             to: try loader.mergedTree(trees), of: identity)
-        let (root, steps) = try PreStartSteps.expanded(
+        let (root, steps) = try PreStartSteps.expandingStepsIntoServices(
             joined.resolvingContainerNames(ofProject: ComposeProjectIdentity.normalized(named)))
         // Validate `profiles` now. An invalid value would leave its service without profiles, and the service would then always start.
         for service in root["services"]?.entries ?? [] {
-            _ = try service.value["profiles"]?.strings("profiles")
+            _ = try service.value["profiles"]?.requireStrings("profiles")
         }
         self.identity = identity
         self.directory = directory
         self.root = root
-        profiles = readerContext.profiles.union(readerContext.overrides.profiles(in: root))
+        profiles = readerContext.profiles.union(readerContext.overrides.profilesOfNamedServices(in: root))
         variables = loader.variables
         noteUse = readerContext.noteUse
         includedVariables = loader.includedVariables
@@ -108,11 +109,14 @@ package struct ComposeProject: Sendable {
     }
 
     /// Determines the project's name without loading the rest of the project.
-    package static func name(of paths: [String], directory: String, _ readerContext: ReaderContext)
-        throws(FileNote) -> GivenName
+    package static func projectName(
+        ofFiles paths: [String], directory: String, _ readerContext: ReaderContext
+    )
+        throws(FileNote) -> ProjectNameChoice
     {
         var loader = ComposeFileLoader(readerContext)
-        return try loader.name(in: try loader.trees(paths, directory: directory), directory: directory)
+        return try loader.projectName(
+            in: try loader.parseFiles(paths, directory: directory), directory: directory)
     }
 
     /// Looks up a variable that `value` refers to by bare name. For a file of an included project, also consults that project's `.env`.
@@ -159,13 +163,13 @@ private struct ComposeFileLoader {
         variables = readerContext.variables
     }
 
-    mutating func trees(_ paths: [String], directory: String) throws(FileNote) -> [ComposeValue] {
+    mutating func parseFiles(_ paths: [String], directory: String) throws(FileNote) -> [ComposeValue] {
         var trees: [ComposeValue] = []
-        for path in paths { trees += try documents(ComposeSource(path: path, directory: directory)) }
+        for path in paths { trees += try parseDocuments(ComposeSourceFile(path: path, directory: directory)) }
         return trees
     }
 
-    private mutating func documents(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+    private mutating func parseDocuments(_ source: ComposeSourceFile) throws(FileNote) -> [ComposeValue] {
         let key = "\(source.path) \(source.directory)"
         if let trees = known[key] { return trees }
         guard known.count < Limits.composeFilesMaximum else {
@@ -178,7 +182,7 @@ private struct ComposeFileLoader {
         let trees = try readerContext.tree(source)
         for tree in trees {
             guard case .mapping = tree.content else {
-                throw tree.note(
+                throw tree.errorAtLocation(
                     "the file must contain a mapping, but contains \(tree.diagnosticDescription)",
                     fix: "start it with \"services:\"")
             }
@@ -189,19 +193,21 @@ private struct ComposeFileLoader {
 
     /// Returns the project's name by compose's precedence: the user's option, `COMPOSE_PROJECT_NAME`, the last file with a
     /// `name`, the directory's name.
-    func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> ComposeProject.GivenName {
+    func projectName(in trees: [ComposeValue], directory: String) throws(FileNote)
+        -> ComposeProject.ProjectNameChoice
+    {
         if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty {
-            return ComposeProject.GivenName(name, isExplicit: true)
+            return ComposeProject.ProjectNameChoice(name, isExplicit: true)
         }
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
-            let interpolation = Interpolation(value: lookup, missed: { _ in })
+            let interpolation = VariableInterpolator(value: lookup, missed: { _ in })
             let name = try value.withSourceLocation { () throws(ConfigurationError) in
                 try interpolation.expand(text)
             }
-            if !name.isEmpty { return ComposeProject.GivenName(name, isExplicit: true) }
+            if !name.isEmpty { return ComposeProject.ProjectNameChoice(name, isExplicit: true) }
         }
-        return ComposeProject.GivenName(
+        return ComposeProject.ProjectNameChoice(
             directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
@@ -218,7 +224,7 @@ private struct ComposeFileLoader {
                 value = try ComposeMerge.merged(
                     try self.loadIncludes(included, including + [tree.source.path]), value)
             }
-            value = try resolvingExtends(value, beside: whole)
+            value = try resolvingExtends(value, earlierFiles: whole)
             if let base = whole { value = try ComposeMerge.merged(base, value) }
             whole = ComposeMerge.strippingMergeTags(value)
         }
@@ -253,27 +259,27 @@ private struct ComposeFileLoader {
         case .text(let text, let isPlain):
             guard text.utf8.contains(UInt8(ascii: "$")) else { return value }
             var missed: [String] = []
-            let interpolation = Interpolation(value: lookup, missed: { missed.append($0) })
+            let interpolation = VariableInterpolator(value: lookup, missed: { missed.append($0) })
             let expanded = try value.withSourceLocation { () throws(ConfigurationError) in
                 try interpolation.expand(text)
             }
             for name in missed where missing[name] == nil {
-                missing[name] = value.note(
+                missing[name] = value.errorAtLocation(
                     "the variable \(name) isn't set, and has no default",
                     fix: "set \(name)=… in .env next to the file, or write $$ for a literal $")
             }
             // Treat a substituted value as a string, even if it looks like another type.
-            return value.with(.text(expanded, isPlain: isPlain && expanded == text))
+            return value.withContent(.text(expanded, isPlain: isPlain && expanded == text))
         case .list(let items):
             var found: [ComposeValue] = []
             for item in items { found.append(try interpolated(item)) }
-            return value.with(.list(found))
+            return value.withContent(.list(found))
         case .mapping(let entries):
             var found: [ComposeValue.Entry] = []
             for entry in entries {
                 found.append(.init(key: entry.key, line: entry.line, value: try interpolated(entry.value)))
             }
-            return value.with(.mapping(found))
+            return value.withContent(.mapping(found))
         }
     }
 
@@ -281,7 +287,7 @@ private struct ComposeFileLoader {
 
     /// Returns `tree` with each service merged with the service that it extends.
     private mutating func resolvingExtends(
-        _ tree: ComposeValue, beside earlier: ComposeValue?
+        _ tree: ComposeValue, earlierFiles earlier: ComposeValue?
     ) throws(FileNote) -> ComposeValue {
         guard let services = tree["services"], case .mapping(let entries) = services.content,
             entries.contains(where: { $0.value["extends"] != nil })
@@ -291,9 +297,9 @@ private struct ComposeFileLoader {
             found.append(
                 .init(
                     key: entry.key, line: entry.line,
-                    value: try resolvingExtends(entry, in: tree, beside: earlier, way: [])))
+                    value: try resolvingExtends(entry, in: tree, earlierFiles: earlier, chain: [])))
         }
-        return tree.setting("services", to: services.with(.mapping(found)))
+        return tree.setting("services", to: services.withContent(.mapping(found)))
     }
 
     /// Loads a file that `extends` refers to, and merges all its YAML documents.
@@ -304,11 +310,12 @@ private struct ComposeFileLoader {
         let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
         let trees: [ComposeValue]
         do throws(FileNote) {
-            trees = try documents(ComposeSource(path: path, directory: directory.isEmpty ? "/" : directory))
+            trees = try parseDocuments(
+                ComposeSourceFile(path: path, directory: directory.isEmpty ? "/" : directory))
         } catch {
-            throw error.file == path ? error : file.note(error.error)
+            throw error.file == path ? error : file.errorAtLocation(error.error)
         }
-        var whole = file.with(.null)
+        var whole = file.withContent(.null)
         for tree in trees {
             whole = try ComposeMerge.merged(ComposeMerge.strippingMergeTags(whole), try interpolated(tree))
         }
@@ -320,30 +327,31 @@ private struct ComposeFileLoader {
     ///
     /// - Parameter way: the chain of services that led here, for detecting cycles.
     private mutating func resolvingExtends(
-        _ service: ComposeValue.Entry, in tree: ComposeValue, beside earlier: ComposeValue?, way: [String]
+        _ service: ComposeValue.Entry, in tree: ComposeValue, earlierFiles earlier: ComposeValue?,
+        chain way: [String]
     ) throws(FileNote) -> ComposeValue {
         guard let order = service.value["extends"], order.joining != .reset else { return service.value }
-        let base = try (order["service"] ?? order).string("extends")
+        let base = try (order["service"] ?? order).requireString("extends")
         var other = tree
         var path = tree.source.path
         if let file = order["file"] {
-            path = file.source.absolutePath(try file.string("file"), home: readerContext.home)
+            path = file.source.absolutePath(try file.requireString("file"), home: readerContext.home)
             if path != tree.source.path { other = try self.loadExtendedFile(at: path, file) }
         }
         let step = "\(path) \(base)"
         guard way.count < Limits.composeFilesMaximum, !way.contains(step),
             !(way.isEmpty && path == tree.source.path && base == service.key)
         else {
-            throw order.note("\(base) extends itself", fix: "remove one extends from the cycle")
+            throw order.errorAtLocation("\(base) extends itself", fix: "remove one extends from the cycle")
         }
         let found =
             other["services"]?.entry(named: base)
             ?? (path == tree.source.path ? earlier?["services"]?.entry(named: base) : nil)
         guard let found else {
-            throw order.note(
+            throw order.errorAtLocation(
                 "there is no service \"\(base)\" in \(path)", fix: "use a service from that file")
         }
-        let whole = try resolvingExtends(found, in: other, beside: earlier, way: way + [step])
+        let whole = try resolvingExtends(found, in: other, earlierFiles: earlier, chain: way + [step])
         // `extends` is resolved now, so drop the key.
         let own = service.value.setting("extends", to: nil)
         return try ComposeMerge.merged(
@@ -355,43 +363,44 @@ private struct ComposeFileLoader {
     private mutating func loadIncludes(
         _ value: ComposeValue, _ including: [String]
     ) throws(FileNote) -> ComposeValue {
-        var whole = value.with(.mapping([]))
+        var whole = value.withContent(.mapping([]))
         for item in value.items {
-            let paths = try (item["path"] ?? item).strings("include")
+            let paths = try (item["path"] ?? item).requireStrings("include")
             let files = paths.map { item.source.absolutePath($0, home: readerContext.home) }
             guard let first = files.first else {
-                throw item.note("include has no path", fix: "add path: FILE")
+                throw item.errorAtLocation("include has no path", fix: "add path: FILE")
             }
             if let again = files.first(where: including.contains) {
-                throw item.note("\(again) includes itself", fix: "remove one include from the cycle")
+                throw item.errorAtLocation(
+                    "\(again) includes itself", fix: "remove one include from the cycle")
             }
             var directory = String(first[..<(first.lastIndex(of: "/") ?? first.startIndex)])
             if let given = item["project_directory"] {
                 directory = item.source.absolutePath(
-                    try given.string("project_directory"), home: readerContext.home)
+                    try given.requireString("project_directory"), home: readerContext.home)
             }
             inclusions += 1
             guard inclusions <= Limits.composeInclusionsMaximum else {
-                throw item.note(
+                throw item.errorAtLocation(
                     "files are included more than \(Limits.composeInclusionsMaximum) times",
                     fix: "include each file only once")
             }
             let outer = (variables, bases)
             defer { (variables, bases) = outer }
             bases = [:]
-            try readVariables(of: item, directory: directory)
+            try readIncludedEnvFiles(of: item, directory: directory)
             for file in files { includedVariables[file] = variables }
-            let part = try mergedTree(try trees(files, directory: directory), including: including)
-            whole = try ComposeMerge.including(part, in: whole)
+            let part = try mergedTree(try parseFiles(files, directory: directory), including: including)
+            whole = try ComposeMerge.mergingIncluded(part, in: whole)
         }
         return whole
     }
 
     /// Reads an included project's `.env`; existing variables take precedence.
-    private mutating func readVariables(of item: ComposeValue, directory: String) throws(FileNote) {
+    private mutating func readIncludedEnvFiles(of item: ComposeValue, directory: String) throws(FileNote) {
         var files = [directory + "/.env"]
         if let given = item["env_file"] {
-            let names = try given.strings("env_file")
+            let names = try given.requireStrings("env_file")
             files = names.map { (name: String) -> String in
                 item.source.absolutePath(name, home: readerContext.home)
             }
@@ -400,10 +409,11 @@ private struct ComposeFileLoader {
         for path in files {
             guard let text = try readerContext.read(path) else {
                 if item["env_file"] == nil { continue }
-                throw item.note("cannot read env_file \(path)", fix: "create it, or correct the path")
+                throw item.errorAtLocation(
+                    "cannot read env_file \(path)", fix: "create it, or correct the path")
             }
             do throws(FileNote) {
-                for variable in try DotEnv.read(text, outer: lookup, earlier: own) {
+                for variable in try DotEnv.parse(text, outer: lookup, earlier: own) {
                     own[variable.name] = variable.value ?? own[variable.name]
                 }
             } catch { throw FileNote(error.line, error.error, file: path) }

@@ -125,7 +125,8 @@ extension ComposeKey {
         ComposeKey(
             "tmpfs", read: { (service, value) throws(FileNote) in try service.readTmpfs(value) }),
         ComposeKey(
-            "shm_size", read: { (service, value) throws(FileNote) in try service.readSharedMemory(value) }),
+            "shm_size", read: { (service, value) throws(FileNote) in try service.readSharedMemorySize(value) }
+        ),
         ComposeKey(
             "read_only", read: { (service, value) throws(FileNote) in try service.readReadOnly(value) }),
         ComposeKey(
@@ -194,7 +195,7 @@ extension ComposeKey {
                 [
                     "test", "interval", "timeout", "retries", "start_period", "start_interval", "disable",
                 ].map { ComposeKey($0) }),
-            read: { (service, value) throws(FileNote) in try service.readHealth(value) }),
+            read: { (service, value) throws(FileNote) in try service.readHealthCheck(value) }),
         ComposeKey(
             "restart", .asWritten, "",
             read: { (service, value) throws(FileNote) in try service.readRestart(value) }),
@@ -227,7 +228,8 @@ extension ComposeKey {
 
     /// Keys for the instance count and placement.
     private static let place: [ComposeKey] = [
-        ComposeKey("scale", read: { (service, value) throws(FileNote) in try service.readCount(value) }),
+        ComposeKey(
+            "scale", read: { (service, value) throws(FileNote) in try service.readReplicaCount(value) }),
         ComposeKey(
             "deploy", .asWritten, "", .keys(deploy),
             read: { (service, value) throws(FileNote) in try service.readDeploy(value) }),
@@ -291,23 +293,28 @@ extension ComposeKey {
     private static let rights: [ComposeKey] = [
         ComposeKey(
             "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` reports it",
-            read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "memory") }),
+            read: { (service, value) throws(FileNote) in try service.readResourceLimit(value, named: "memory")
+            }),
         ComposeKey(
             "cpus",
-            read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "processors") }),
+            read: { (service, value) throws(FileNote) in
+                try service.readResourceLimit(value, named: "processors")
+            }),
         ComposeKey(
             "pids_limit",
-            read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "processes") }),
+            read: { (service, value) throws(FileNote) in
+                try service.readResourceLimit(value, named: "processes")
+            }),
         ComposeKey(
             "cap_add", .asWritten, "applies only within the service's own namespaces",
             read: { (service, value) throws(FileNote) in
-                try service.configuration.readCapabilities(value, isTaken: false)
+                try service.configuration.readCapabilities(value, areDropped: false)
             }
         ),
         ComposeKey(
             "cap_drop",
             read: { (service, value) throws(FileNote) in
-                try service.configuration.readCapabilities(value, isTaken: true)
+                try service.configuration.readCapabilities(value, areDropped: true)
             }),
         ComposeKey(
             "ulimits", .asWritten, "", .named([ComposeKey("soft"), ComposeKey("hard")]),
@@ -336,22 +343,26 @@ extension ComposeKey {
             read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
         ComposeKey(
             "pid", .asWritten, "a service sees only its own processes",
-            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "processes") }),
+            read: { (service, value) throws(FileNote) in try service.rejectSharedNamespace(value, "processes")
+            }),
         ComposeKey(
             "ipc", .asWritten, "`private` and `shareable`",
-            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "shared memory") }),
+            read: { (service, value) throws(FileNote) in
+                try service.rejectSharedNamespace(value, "shared memory")
+            }),
         ComposeKey(
             "uts", .asWritten, "",
-            read: { (service, value) throws(FileNote) in try service.rejectSharing(value, "hostname") }),
+            read: { (service, value) throws(FileNote) in try service.rejectSharedNamespace(value, "hostname")
+            }),
         ComposeKey(
             "stdin_open", .asWritten, "the program's input stays open, and nothing writes to it",
             read: { (service, value) throws(FileNote) in
-                if try value.boolean("stdin_open") { service.workload.openInput = .pipe }
+                if try value.requireBoolean("stdin_open") { service.workload.openInput = .pipe }
             }),
         ComposeKey(
             "tty", .asWritten, "the program's input is a terminal; its output still goes to the log",
             read: { (service, value) throws(FileNote) in
-                if try value.boolean("tty") { service.workload.openInput = .terminal }
+                if try value.requireBoolean("tty") { service.workload.openInput = .terminal }
             }),
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]

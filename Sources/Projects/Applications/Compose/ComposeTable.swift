@@ -75,16 +75,18 @@ extension ComposeKey {
     }
 
     /// All keys of the table with their paths, each followed by its nested keys.
-    package static var documentationRows: [DocumentationRow] { lines(file, below: "") }
+    package static var documentationRows: [DocumentationRow] { makeDocumentationRows(for: file, below: "") }
 
-    private static func lines(_ keys: [ComposeKey], below path: String) -> [DocumentationRow] {
+    private static func makeDocumentationRows(for keys: [ComposeKey], below path: String)
+        -> [DocumentationRow]
+    {
         keys.flatMap { key -> [DocumentationRow] in
             let own = path.isEmpty ? key.name : "\(path).\(key.name)"
             let line = DocumentationRow(path: own, key: key)
             switch key.content {
             case .value: return [line]
-            case .keys(let keys): return [line] + lines(keys, below: own)
-            case .named(let keys): return [line] + lines(keys, below: own + ".*")
+            case .keys(let keys): return [line] + makeDocumentationRows(for: keys, below: own)
+            case .named(let keys): return [line] + makeDocumentationRows(for: keys, below: own + ".*")
             }
         }
     }

@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 /// The path and base directory of one of a project's compose files.
-package final class ComposeSource: Sendable {
+package final class ComposeSourceFile: Sendable {
     /// The file's path, as shown in messages.
     package let path: String
     /// The base directory of the file's relative paths.
@@ -55,13 +55,13 @@ package final class ComposeValue: Sendable {
 
     package let content: Content
     package let joining: MergeMode
-    package let source: ComposeSource
+    package let source: ComposeSourceFile
     /// The value's line number, starting at 1.
     package let line: Int
     /// An index from key to entry position, built only for mappings with more than eight entries.
     private let positions: [String: Int]?
 
-    package init(_ content: Content, joining: MergeMode = .usual, source: ComposeSource, line: Int) {
+    package init(_ content: Content, joining: MergeMode = .usual, source: ComposeSourceFile, line: Int) {
         self.content = content
         self.joining = joining
         self.source = source
@@ -74,7 +74,7 @@ package final class ComposeValue: Sendable {
     }
 
     /// Returns a value with the same source location and merge tag, but different content.
-    func with(_ content: Content) -> ComposeValue {
+    func withContent(_ content: Content) -> ComposeValue {
         ComposeValue(content, joining: joining, source: source, line: line)
     }
 
@@ -104,16 +104,16 @@ package final class ComposeValue: Sendable {
         case (nil, let value?): entries.append(Entry(key: key, line: value.line, value: value))
         case (nil, nil): break
         }
-        return with(.mapping(entries))
+        return withContent(.mapping(entries))
     }
 
     /// Returns a synthesized string value with this value's source location.
-    func synthesizing(_ text: String) -> ComposeValue {
+    func stringAtSameLocation(_ text: String) -> ComposeValue {
         ComposeValue(.text(text, isPlain: false), source: source, line: line)
     }
 
     /// Returns a synthesized mapping with this value's source location.
-    func synthesizing(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
+    func mappingAtSameLocation(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
         ComposeValue(
             .mapping(pairs.map { Entry(key: $0, line: line, value: $1) }), source: source, line: line)
     }
@@ -130,20 +130,20 @@ package final class ComposeValue: Sendable {
     /// Returns the value as mapping entries, converting a list such as `[A=1, B]` to `{A: 1, B: }`.
     ///
     /// - Parameter separators: the characters that may separate a name from its value, or empty for a list of names.
-    func pairs(separators: String = "=") throws(FileNote) -> [Entry] {
+    func keyValueEntries(separators: String = "=") throws(FileNote) -> [Entry] {
         if case .mapping(let entries) = content { return entries }
         var found: [Entry] = []
         for item in items where !item.isNull {
-            let text = try item.entry(joint: String(separators.prefix(1)))
+            let text = try item.stringListItem(separator: String(separators.prefix(1)))
             guard let end = text.firstIndex(where: { separators.contains($0) }) else {
-                found.append(Entry(key: text, line: item.line, value: item.with(.null)))
+                found.append(Entry(key: text, line: item.line, value: item.withContent(.null)))
                 continue
             }
             let value = String(text[text.index(after: end)...])
             found.append(
                 Entry(
                     key: String(text[..<end]), line: item.line,
-                    value: item.with(.text(value, isPlain: false))))
+                    value: item.withContent(.text(value, isPlain: false))))
         }
         return found
     }
@@ -152,10 +152,10 @@ package final class ComposeValue: Sendable {
     ///
     /// - Parameter joint: the list's separator between name and value, for the suggested fix. Empty if the list has only names,
     ///   or nil for arbitrary strings.
-    func entry(joint: String?) throws(FileNote) -> String {
+    func stringListItem(separator joint: String?) throws(FileNote) -> String {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
-            throw note(
+            throw errorAtLocation(
                 "expected a string in this list, but found \(diagnosticDescription)",
                 fix: "write one string after each dash")
         }
@@ -166,12 +166,12 @@ package final class ComposeValue: Sendable {
             case ""?: isAlone ? "write \(name), without a colon" : "remove the dashes before the names"
             case let joint?: "write \(name)\(joint)…, without a space"
             }
-        throw note("\"\(name.prefix(80)):\" starts a mapping in a list of strings", fix: fix)
+        throw errorAtLocation("\"\(name.prefix(80)):\" starts a mapping in a list of strings", fix: fix)
     }
 
     /// Returns whether this list item is a one-entry mapping with a key that isn't in `known`. That happens if the user writes
     /// `8080: 80` instead of `8080:80`.
-    func isAccidentalMapping(unless known: Set<String>) -> Bool {
+    func isAccidentalMapping(knownKeys known: Set<String>) -> Bool {
         entries.count == 1 && !known.contains(entries[0].key)
     }
 
@@ -185,16 +185,18 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    func note(_ what: String, fix: String) -> FileNote { note(ConfigurationError(what, fix: fix)) }
+    func errorAtLocation(_ what: String, fix: String) -> FileNote {
+        errorAtLocation(ConfigurationError(what, fix: fix))
+    }
 
-    func note(_ error: ConfigurationError) -> FileNote { FileNote(line, error, file: source.path) }
+    func errorAtLocation(_ error: ConfigurationError) -> FileNote { FileNote(line, error, file: source.path) }
 
     // MARK: Validating accessors
 
     /// Returns a scalar (string, number or boolean) as written. Throws for any other value.
-    func string(_ key: String) throws(FileNote) -> String {
+    func requireString(_ key: String) throws(FileNote) -> String {
         guard let text else {
-            throw note(
+            throw errorAtLocation(
                 "\(key) must be a single value, but is \(diagnosticDescription)",
                 fix: "write one value after the key")
         }
@@ -204,33 +206,35 @@ package final class ComposeValue: Sendable {
     /// Reads a single string or a list of strings.
     ///
     /// - Parameter joint: the list's separator between name and value, used in the suggested fix of an error.
-    func strings(_ key: String, joint: String? = nil) throws(FileNote) -> [String] {
+    func requireStrings(_ key: String, separator joint: String? = nil) throws(FileNote) -> [String] {
         var texts: [String] = []
         for item in items {
-            if case .list = content, !item.isNull { _ = try item.entry(joint: joint) }
-            texts.append(try item.string(key))
+            if case .list = content, !item.isNull { _ = try item.stringListItem(separator: joint) }
+            texts.append(try item.requireString(key))
         }
         return texts
     }
 
-    func boolean(_ key: String) throws(FileNote) -> Bool {
-        switch try string(key).lowercased() {
+    func requireBoolean(_ key: String) throws(FileNote) -> Bool {
+        switch try requireString(key).lowercased() {
         case "true", "yes", "on", "y", "1": return true
         case "false", "no", "off", "n", "0", "": return false
-        case let text: throw note("\(key) \"\(text)\" is neither true nor false", fix: "write true or false")
+        case let text:
+            throw errorAtLocation("\(key) \"\(text)\" is neither true nor false", fix: "write true or false")
         }
     }
 
     /// Runs `body`, which calls one of mesh's config parsers, and adds this value's source location to any error.
     func withSourceLocation<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
-        do throws(ConfigurationError) { return try body() } catch { throw note(error) }
+        do throws(ConfigurationError) { return try body() } catch { throw errorAtLocation(error) }
     }
 
     /// Parses a byte size such as `512m`, `1.5gb` or `1073741824`.
-    func bytes(_ key: String) throws(FileNote) -> UInt64 {
-        let text = try string(key)
+    func requireByteSize(_ key: String) throws(FileNote) -> UInt64 {
+        let text = try requireString(key)
         guard let bytes = ConfigurationGrammar.parseByteCount(text), bytes <= 0x1p60 else {
-            throw note("\(key) \"\(text)\" is not a valid size", fix: "use a size such as 512m or 2g")
+            throw errorAtLocation(
+                "\(key) \"\(text)\" is not a valid size", fix: "use a size such as 512m or 2g")
         }
         return UInt64(bytes)
     }

@@ -15,7 +15,7 @@ package struct ComposeWorkload: Sendable {
     }
 
     /// A secret or config that mesh stores as a single-file volume, because it isn't a file on the host or needs a different owner.
-    package struct ManagedFile: Hashable, Sendable {
+    package struct SecretOrConfigFile: Hashable, Sendable {
         package enum Content: Hashable, Sendable {
             case text(String)
             /// The content of the file at this path.
@@ -33,7 +33,7 @@ package struct ComposeWorkload: Sendable {
     }
 
     /// A directory or file on the host that the service mounts, and that must exist.
-    package struct HostPath: Hashable, Sendable {
+    package struct MountedHostPath: Hashable, Sendable {
         package let path: String
         /// Whether a directory is created if the path doesn't exist, as Docker does.
         package let isMade: Bool
@@ -42,7 +42,7 @@ package struct ComposeWorkload: Sendable {
     }
 
     /// A service whose volumes this service inherits through `volumes_from`.
-    package struct VolumeSource: Hashable, Sendable {
+    package struct VolumesFromSource: Hashable, Sendable {
         package let workload: WorkloadName
         package let isReadOnly: Bool
     }
@@ -79,14 +79,14 @@ package struct ComposeWorkload: Sendable {
     /// Whether the file explicitly disables restarts, as opposed to relying on compose's default of no restarts.
     package var forbidsRestart = false
     /// The host directories and files that are mounted into the container.
-    package var hostPaths: [HostPath] = []
-    package var files: [ManagedFile] = []
+    package var hostPaths: [MountedHostPath] = []
+    package var files: [SecretOrConfigFile] = []
     /// The service's labels, each as `NAME=value`. Empty unless the project uses the Docker API.
     package var labels: [String] = []
     /// The paths of the secrets and configs that are mounted directly from files on the host.
     package var grantedPaths: [String] = []
     /// The services whose volumes this service inherits through `volumes_from`, directly or indirectly.
-    package var volumeSources: [VolumeSource] = []
+    package var volumeSources: [VolumesFromSource] = []
     /// Whether another service inherits this service's volumes through `volumes_from`.
     package var sharesVolumes = false
     /// The image-declared volumes that the service shares or inherits. Known only once the images have been pulled.
@@ -138,7 +138,7 @@ package struct ComposeBuild: Hashable, Sendable {
     /// Additional build contexts that are directories, keyed by the names that the Dockerfile uses for them.
     package var directories: [String: String] = [:]
     package var images: [String: String] = [:]
-    package var secrets: [String: ComposeWorkload.ManagedFile.Content] = [:]
+    package var secrets: [String: ComposeWorkload.SecretOrConfigFile.Content] = [:]
     /// Whether base images are pulled again.
     package var pulls = false
     package var line = 1
@@ -152,7 +152,7 @@ package struct ComposeBuild: Hashable, Sendable {
 }
 
 /// The facilities of the host that are needed to convert a project's services, such as choosing free ports.
-package struct ComposeHost {
+package struct ComposeHostFacilities {
     /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
     package var freePort: (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
     /// The command of the program that relays connections to `state.mesh`.
@@ -170,12 +170,14 @@ package struct ComposeHost {
     }
 }
 
-extension ComposeHost {
+extension ComposeHostFacilities {
     /// Returns a copy whose `freePort` never chooses a port in `fixed`.
-    func avoiding(_ fixed: Set<ServicePort>) -> ComposeHost {
+    func excludingPorts(_ fixed: Set<ServicePort>) -> ComposeHostFacilities {
         var host = self
         host.freePort = { [freePort] workload, publication, range in
-            fixed.freePort(in: range, publication.port.protocol) { freePort(workload, publication, $0) }
+            fixed.freePortNotInSet(in: range, publication.port.protocol) {
+                freePort(workload, publication, $0)
+            }
         }
         return host
     }
@@ -184,7 +186,7 @@ extension ComposeHost {
 extension Set<ServicePort> {
     /// Returns a free port from `find` that isn't in this set. The set holds the ports that the files publish, on which nothing
     /// may be listening yet.
-    func freePort(
+    func freePortNotInSet(
         in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
     ) -> UInt16? {
         var rest = range

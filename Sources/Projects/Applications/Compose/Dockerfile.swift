@@ -33,7 +33,7 @@ package struct Dockerfile {
             if goesOn { words[words.count - 1].removeLast() }
             instruction += words.filter { !$0.isEmpty }
             guard !goesOn else { continue }
-            read(instruction, at: first, arguments)
+            parseInstruction(instruction, at: first, arguments)
             instruction = []
         }
     }
@@ -47,7 +47,7 @@ package struct Dockerfile {
         return stage.flatMap { $0.setsHealth ? nil : $0.base }
     }
 
-    private mutating func read(_ words: [String], at line: Int, _ arguments: [String: String]) {
+    private mutating func parseInstruction(_ words: [String], at line: Int, _ arguments: [String: String]) {
         let rest = Array(words.dropFirst().drop { $0.hasPrefix("--") })
         let subcommand = words.first?.uppercased() ?? ""
         switch subcommand {
@@ -55,10 +55,10 @@ package struct Dockerfile {
             for word in rest {
                 let name = String(word.prefix { $0 != "=" })
                 let usual = word.dropFirst(name.count + 1).filter { $0 != "\"" && $0 != "'" }
-                variables[name] = arguments[name] ?? expanded(String(usual))
+                variables[name] = arguments[name] ?? substitutingVariables(String(usual))
             }
         case "FROM" where !rest.isEmpty:
-            let base = expanded(rest[0])
+            let base = substitutingVariables(rest[0])
             let name = rest.count > 2 ? rest[2].lowercased() : ""
             let parent = stages.first { $0.name == base.lowercased() }
             if parent == nil, base != "scratch" { images.append((rest[0], base)) }
@@ -73,7 +73,7 @@ package struct Dockerfile {
             }
             let source = String(flag.dropFirst("--from=".count))
             if Int(source) == nil, !stages.contains(where: { $0.name == source.lowercased() }) {
-                images.append((source, expanded(source)))
+                images.append((source, substitutingVariables(source)))
             }
         default: break
         }
@@ -81,7 +81,7 @@ package struct Dockerfile {
 
     /// Substitutes `$NAME`, `${NAME}` and `${NAME:-default}`. Stops substituting after 1,024 bytes, which is longer than any
     /// image name.
-    private func expanded(_ text: String) -> String {
+    private func substitutingVariables(_ text: String) -> String {
         var done = ""
         var rest = text[...]
         while let sign = rest.firstIndex(of: "$"), done.utf8.count < 1_024 {

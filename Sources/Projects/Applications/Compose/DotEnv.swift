@@ -17,7 +17,7 @@ package enum DotEnv {
     ///   - outer: looks up the variables that values may refer to. These take precedence over the file's own.
     ///   - earlier: the variables of previous files, which this file's variables override.
     ///   - missed: called for each referenced variable that isn't set.
-    package static func read(
+    package static func parse(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,
         earlier: [String: String] = [:],
         missed: (FileNote) -> Void = { _ in }
@@ -25,7 +25,7 @@ package enum DotEnv {
         var scanner = Scanner(text)
         var found: [Variable] = []
         var own = earlier
-        while let (name, hasValue) = try scanner.name(isRaw: isRaw) {
+        while let (name, hasValue) = try scanner.readName(isRaw: isRaw) {
             guard hasValue else {
                 found.append(Variable(name: name, value: nil))
                 continue
@@ -33,11 +33,11 @@ package enum DotEnv {
             let line = scanner.line
             var value =
                 isRaw
-                ? (text: String(decoding: scanner.restOfLine(), as: UTF8.self), isLiteral: true)
-                : try scanner.value()
+                ? (text: String(decoding: scanner.readRestOfLine(), as: UTF8.self), isLiteral: true)
+                : try scanner.readValue()
             if !value.isLiteral {
                 var unset: [String] = []
-                let interpolation = Interpolation(
+                let interpolation = VariableInterpolator(
                     value: { outer($0) ?? own[$0] }, missed: { unset.append($0) }, isLenient: true)
                 do throws(ConfigurationError) {
                     value.text = try interpolation.expand(value.text)
@@ -59,7 +59,7 @@ package enum DotEnv {
     }
 
     /// Returns a `NAME="value"` line, escaped so that it parses to exactly `value`.
-    package static func line(_ name: String, _ value: String) -> String {
+    package static func assignmentLine(_ name: String, _ value: String) -> String {
         let escaped: [UInt8] = value.utf8.flatMap {
             "\\\"$".utf8.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0]
         }
@@ -82,12 +82,12 @@ package enum DotEnv {
             position += 1
         }
 
-        private mutating func skip(_ letters: String) {
+        private mutating func skipCharacters(_ letters: String) {
             while let byte = next, letters.utf8.contains(byte) { advance() }
         }
 
         /// Returns the rest of the line verbatim, and advances to the next line.
-        mutating func restOfLine() -> ArraySlice<UInt8> {
+        mutating func readRestOfLine() -> ArraySlice<UInt8> {
             let start = position
             while let byte = next, byte != UInt8(ascii: "\n") { position += 1 }
             defer { if next != nil { advance() } }
@@ -101,11 +101,11 @@ package enum DotEnv {
         }
 
         /// Reads the next variable's name. Returns nil at the end of the input.
-        mutating func name(isRaw: Bool) throws(FileNote) -> (name: String, hasValue: Bool)? {
+        mutating func readName(isRaw: Bool) throws(FileNote) -> (name: String, hasValue: Bool)? {
             while true {
-                skip(" \t\r\n")
+                skipCharacters(" \t\r\n")
                 guard next == UInt8(ascii: "#") else { break }
-                _ = restOfLine()
+                _ = readRestOfLine()
             }
             guard next != nil else { return nil }
             let start = position
@@ -135,12 +135,12 @@ package enum DotEnv {
         }
 
         /// Reads the value after a name, up to the end of the line or the closing quote. Another variable may follow a closing quote.
-        mutating func value() throws(FileNote) -> (text: String, isLiteral: Bool) {
+        mutating func readValue() throws(FileNote) -> (text: String, isLiteral: Bool) {
             let start = position
-            skip(" \t")
+            skipCharacters(" \t")
             guard let quote = next, quote == UInt8(ascii: "\"") || quote == UInt8(ascii: "'") else {
                 let isComment = position > start && next == UInt8(ascii: "#")
-                let text = restOfLine()
+                let text = readRestOfLine()
                 guard !isComment else { return ("", true) }
                 // A `#` starts a comment only if a space precedes it.
                 let end = text.indices.dropLast().first {

@@ -18,7 +18,9 @@ enum PreStartSteps {
     ]
 
     /// Returns the project with each `pre_start` step added as a service, and the names of these services.
-    static func expanded(_ root: ComposeValue) throws(FileNote) -> (root: ComposeValue, steps: Set<String>) {
+    static func expandingStepsIntoServices(_ root: ComposeValue) throws(FileNote) -> (
+        root: ComposeValue, steps: Set<String>
+    ) {
         guard let services = root["services"],
             services.entries.contains(where: { $0.value["pre_start"] != nil })
         else { return (root, []) }
@@ -30,51 +32,58 @@ enum PreStartSteps {
             for (index, item) in (isIdle ? [] : waiting["pre_start"]?.items ?? []).enumerated() {
                 let name = "\(service.key)-pre-start-\(index + 1)"
                 guard case .mapping = item.content else {
-                    throw item.note(
+                    throw item.errorAtLocation(
                         "a pre_start step must be a mapping, but is \(item.diagnosticDescription)",
                         fix: "write - command: …")
                 }
                 guard services[name] == nil else {
-                    throw item.note(
+                    throw item.errorAtLocation(
                         "this step's name \(name) is already used by a service", fix: "rename that service")
                 }
                 entries.append(
-                    .init(key: name, line: item.line, value: try step(item, of: service.key, waiting)))
+                    .init(
+                        key: name, line: item.line, value: try makeStepService(item, of: service.key, waiting)
+                    ))
                 names.insert(name)
-                let condition = item.synthesizing([
-                    "condition": item.synthesizing("service_completed_successfully")
+                let condition = item.mappingAtSameLocation([
+                    "condition": item.stringAtSameLocation("service_completed_successfully")
                 ])
-                let need = item.synthesizing(["depends_on": item.synthesizing([name: condition])])
-                waiting = waiting.with(
+                let need = item.mappingAtSameLocation([
+                    "depends_on": item.mappingAtSameLocation([name: condition])
+                ])
+                waiting = waiting.withContent(
                     try ComposeMerge.merged(waiting, need, at: ["services", service.key]).content)
             }
             entries.append(.init(key: service.key, line: service.line, value: waiting))
         }
-        return (root.setting("services", to: services.with(.mapping(entries))), names)
+        return (root.setting("services", to: services.withContent(.mapping(entries))), names)
     }
 
-    private static func step(
+    private static func makeStepService(
         _ item: ComposeValue, of name: String, _ service: ComposeValue
     ) throws(FileNote) -> ComposeValue {
         let keys = item["image"] == nil ? inherited.union(ofImage) : inherited
-        var step = service.with(.mapping(service.entries.filter { keys.contains($0.key) }))
-        step = step.setting("volumes_from", to: item.with(.list([item.synthesizing(name)])))
+        var step = service.withContent(.mapping(service.entries.filter { keys.contains($0.key) }))
+        step = step.setting("volumes_from", to: item.withContent(.list([item.stringAtSameLocation(name)])))
         if let networks = service["networks"] {
             // Copy only the network names, so that the step doesn't get the service's aliases.
-            let names = try networks.pairs(separators: "").map { networks.synthesizing($0.key) }
-            step = step.setting("networks", to: networks.with(.list(names)))
+            let names = try networks.keyValueEntries(separators: "").map {
+                networks.stringAtSameLocation($0.key)
+            }
+            step = step.setting("networks", to: networks.withContent(.list(names)))
         }
         if let mode = service["network_mode"], mode.text == "none" {
             step = step.setting("network_mode", to: mode)
         }
         if let placement = service["deploy"]?["placement"] {
-            step = step.setting("deploy", to: placement.synthesizing(["placement": placement]))
+            step = step.setting("deploy", to: placement.mappingAtSameLocation(["placement": placement]))
         }
         if let settings = service["x-mesh"] {
             let kept = settings.entries.filter { ofMesh.contains($0.key) }
-            step = step.setting("x-mesh", to: settings.with(.mapping(kept)))
+            step = step.setting("x-mesh", to: settings.withContent(.mapping(kept)))
         }
         return try ComposeMerge.merged(
-            step, item.with(.mapping(item.entries.filter { own.contains($0.key) })), at: ["services", name])
+            step, item.withContent(.mapping(item.entries.filter { own.contains($0.key) })),
+            at: ["services", name])
     }
 }

@@ -4,7 +4,8 @@ extension ComposeProjectIdentity {
     /// Creates the identity for a project name, assuming that no other project already uses its namespace.
     package init(writtenName: String, followsLinks: Bool = false) {
         self.init(
-            namespace: ProgramName.sanitized(writtenName), name: ComposeProjectIdentity.name(of: writtenName),
+            namespace: ProgramName.sanitized(writtenName),
+            name: ComposeProjectIdentity.effectiveName(forWrittenName: writtenName),
             writtenName: writtenName, followsLinks: followsLinks)
     }
 
@@ -21,7 +22,7 @@ extension ComposeProjectIdentity {
 
     /// Returns the normalized name, or the written name if it has no Latin letter or digit. docker compose rejects such names,
     /// whereas mesh distinguishes them by their spelling.
-    package static func name(of writtenName: String) -> String {
+    package static func effectiveName(forWrittenName writtenName: String) -> String {
         let name: String = normalized(writtenName)
         return name.isEmpty ? writtenName : name
     }

@@ -28,7 +28,7 @@ struct RedisSettings {
             if name.hasSuffix("_ARGS") || name.hasSuffix("_FLAGS") {
                 arguments.append(value)
             } else {
-                add(name, restricts: RedisSettings.restrictsAccess(variable: name, value))
+                addSetting(name, restrictsAccess: RedisSettings.restrictsAccess(variable: name, value))
             }
         }
         let tokens: [String] = arguments.flatMap(RedisSettings.tokens)
@@ -39,13 +39,13 @@ struct RedisSettings {
                 ? [target + "/redis.conf", target + "/overrides.conf"] : [target]
         }
         let named: [String] = zip([""] + tokens, tokens).filter { previous, token in
-            RedisSettings.isConfig(token) || previous.hasSuffix("-server") && token.contains("/")
+            RedisSettings.isConfigFile(token) || previous.hasSuffix("-server") && token.contains("/")
         }.map(\.1)
-        for path in named + mounted.filter(RedisSettings.isConfig) {
+        for path in named + mounted.filter(RedisSettings.isConfigFile) {
             if let text = read(path) {
                 add(config: text, at: path)
             } else if named.contains(path) || targets.contains(path) {
-                add("\(path), which can't be read here", restricts: true)
+                addSetting("\(path), which can't be read here", restrictsAccess: true)
             }
         }
         for script in tokens where script.hasPrefix("/") && !named.contains(script) {
@@ -56,12 +56,14 @@ struct RedisSettings {
     mutating func add(dockerfile: String) {
         let tokens: [String] = RedisSettings.tokens(dockerfile)
         add(arguments: tokens)
-        for token in tokens where RedisSettings.isConfig(token) {
-            add("\(token) of its Dockerfile", restricts: true)
+        for token in tokens where RedisSettings.isConfigFile(token) {
+            addSetting("\(token) of its Dockerfile", restrictsAccess: true)
         }
     }
 
-    private static func isConfig(_ path: String) -> Bool { path.hasSuffix(".conf") || path.hasSuffix(".acl") }
+    private static func isConfigFile(_ path: String) -> Bool {
+        path.hasSuffix(".conf") || path.hasSuffix(".acl")
+    }
 
     /// Splits `text` at whitespace and punctuation, because a single argument may be a whole shell command line.
     private static func tokens(_ text: String) -> [String] {
@@ -92,23 +94,23 @@ struct RedisSettings {
                 continue
             }
             let values: [String] = Array(arguments[(index + 1)...].prefix { !$0.hasPrefix("--") }.prefix(8))
-            add(token, restricts: RedisSettings.restrictsAccess(name, values))
+            addSetting(token, restrictsAccess: RedisSettings.restrictsAccess(name, values))
         }
     }
 
     private mutating func add(config: String, at path: String) {
-        add(path, restricts: false)
+        addSetting(path, restrictsAccess: false)
         for line in config.split(whereSeparator: \.isNewline).map({ RedisSettings.tokens(String($0)) }) {
             guard let name = line.first?.lowercased(),
                 RedisSettings.restrictsAccess(name, Array(line.dropFirst()))
             else {
                 continue
             }
-            add("\(name) in \(path)", restricts: true)
+            addSetting("\(name) in \(path)", restrictsAccess: true)
         }
     }
 
-    private mutating func add(_ name: String, restricts: Bool) {
+    private mutating func addSetting(_ name: String, restrictsAccess restricts: Bool) {
         guard !access.contains(name), restricts || !others.contains(name) else { return }
         if restricts { access.append(name) } else { others.append(name) }
     }

@@ -31,7 +31,7 @@ struct TraefikLabels {
     private var routes: [Route] = []
     private var isPartial = false
 
-    mutating func add(_ more: [Route]) {
+    mutating func addRoutes(_ more: [Route]) {
         routes += more.filter(\.isSafeForCaddyfile)
         if !more.allSatisfy(\.isSafeForCaddyfile) { isPartial = true }
     }
@@ -72,7 +72,9 @@ struct TraefikLabels {
 
     /// Returns the lowercased names of the middlewares that the services' labels define and that don't restrict access.
     static func unrestrictedMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
-        let keys = services.flatMap { (try? $0.value["labels"]?.pairs()) ?? [] }.map { $0.key.lowercased() }
+        let keys = services.flatMap { (try? $0.value["labels"]?.keyValueEntries()) ?? [] }.map {
+            $0.key.lowercased()
+        }
         let definitions = keys.map { $0.split(separator: ".") }.filter {
             $0.count > 4 && $0.starts(with: ["traefik", "http", "middlewares"])
         }
@@ -83,8 +85,9 @@ struct TraefikLabels {
     /// Returns the routes that one service's labels define.
     ///
     /// - Parameter open: the result of `unrestrictedMiddlewares`. Any other middleware is assumed to restrict access.
-    static func read(
-        _ labels: [(key: String, value: String)], service: String, ports: [String], open: Set<String>
+    static func parseRoutes(
+        from labels: [(key: String, value: String)], service: String, ports: [String],
+        unrestrictedMiddlewares open: Set<String>
     ) -> [Route] {
         let prefix = "traefik.http."
         let own = labels.filter { $0.key.lowercased().hasPrefix(prefix) }.map {
@@ -147,12 +150,13 @@ struct TraefikLabels {
     }
 }
 
-extension ComposeService {
+extension ComposeServiceParser {
     mutating func readLabels(_ value: ComposeValue) throws(FileNote) {
-        let labels = try value.pairs().map { (key: $0.key, value: $0.value.text ?? "") }
+        let labels = try value.keyValueEntries().map { (key: $0.key, value: $0.value.text ?? "") }
         guard labels.contains(where: { $0.key.lowercased().hasPrefix("traefik.") }) else { return }
-        routes = TraefikLabels.read(
-            labels, service: configuration.workload.name, ports: exposedPorts, open: openMiddlewares)
+        routes = TraefikLabels.parseRoutes(
+            from: labels, service: configuration.workload.name, ports: exposedPorts,
+            unrestrictedMiddlewares: openMiddlewares)
         if let name = routes.flatMap(\.guards).first {
             return addFinding(
                 .otherwise(

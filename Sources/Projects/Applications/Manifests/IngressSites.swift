@@ -22,28 +22,28 @@ struct IngressSites {
     init(_ routes: [ManifestServices.Route], _ objects: ManifestObjects) {
         self.routes = routes
         self.objects = objects
-        for ingress in objects.all(.ingress) {
+        for ingress in objects.objects(ofKind: .ingress) {
             for rule in ingress.spec?["rules"]?.items ?? [] {
                 for path in rule["http"]?["paths"]?.items ?? [] {
-                    add(path["backend"] ?? path, host: rule["host"]?.text, path: path, of: ingress)
+                    addSite(path["backend"] ?? path, host: rule["host"]?.text, path: path, of: ingress)
                 }
             }
             if let backend = ingress.spec?["defaultBackend"] {
-                add(backend, host: nil, path: nil, of: ingress)
+                addSite(backend, host: nil, path: nil, of: ingress)
             }
         }
     }
 
     /// Adds a site for one Ingress rule. A rule that can't be served is skipped, and the workloads still run. If the Ingress
     /// restricts access, such a rule returns 403 instead, where possible.
-    private mutating func add(
+    private mutating func addSite(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) {
         do throws(FileNote) {
             let (workload, port) = try resolveBackend(backend, in: ingress.namespace)
             var fields = [("name", host ?? "*"), ("port", "\(port)"), ("path", path?["path"]?.text ?? "")]
             if path?["pathType"]?.text == "Exact" { fields.append(("exact", "true")) }
-            fields += try annotations(of: ingress)
+            fields += try siteFields(fromAnnotationsOf: ingress)
             let tls = ingress.spec?["tls"]?.items.first { entry in
                 let hosts = entry["hosts"]?.items.compactMap(\.text) ?? []
                 let wildcard = "*" + (host ?? "").drop { $0 != "." }
@@ -126,7 +126,7 @@ struct IngressSites {
             let route = routes.first(where: { $0.service.name == name && $0.service.namespace == namespace }),
             let member = route.callees.first?.member
         else {
-            throw backend.note(
+            throw backend.errorAtLocation(
                 "no Service \(name) in these files selects a workload", fix: "apply its file too")
         }
         let wanted = backend["service"]?["port"]
@@ -135,12 +135,14 @@ struct IngressSites {
                 ?? (wanted?["name"]?.text == port["name"]?.text)
         }
         guard let number = port?["port"]?.text.flatMap({ UInt16($0) }) else {
-            throw backend.note("the Service \(name) doesn't have this port", fix: "use one of its ports")
+            throw backend.errorAtLocation(
+                "the Service \(name) doesn't have this port", fix: "use one of its ports")
         }
         return (member.name, member.targetPort(ServicePort(number, .tcp)).port)
     }
 
-    private func annotations(of ingress: ManifestObject) throws(FileNote) -> [(String, String)] {
+    private func siteFields(fromAnnotationsOf ingress: ManifestObject) throws(FileNote) -> [(String, String)]
+    {
         var fields: [(String, String)] = []
         for entry in ingress.value["metadata"]?["annotations"]?.entries ?? [] {
             let text = entry.value.text ?? ""
@@ -152,7 +154,7 @@ struct IngressSites {
             } else if IngressSites.networks.contains(name) {
                 fields += words.map { ("from", $0) }
             } else if IngressSites.isAccessAnnotation(entry.key) {
-                throw entry.value.note(
+                throw entry.value.errorAtLocation(
                     "\(entry.key) may restrict access, and mesh doesn't implement it",
                     fix:
                         "remove it, and use mesh/site-password, mesh/site-login or mesh/site-from if needed"
@@ -166,9 +168,9 @@ struct IngressSites {
     /// create it.
     private func tlsSecretContents(_ name: String?, in namespace: String) throws(FileNote) -> [String: String]
     {
-        guard let object = name.flatMap({ objects.find(.secret, $0, in: namespace) }) else { return [:] }
+        guard let object = name.flatMap({ objects.object(.secret, $0, in: namespace) }) else { return [:] }
         var contents: [String: String] = [:]
-        for (key, bytes) in try ManifestData.read(object) where !bytes.isEmpty {
+        for (key, bytes) in try ConfigMapAndSecretData.read(object) where !bytes.isEmpty {
             guard let field = ["tls.crt": "certificate", "tls.key": "key"][key] else { continue }
             contents[field] = String(decoding: bytes, as: UTF8.self)
         }

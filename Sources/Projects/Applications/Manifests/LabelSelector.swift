@@ -21,15 +21,15 @@ struct LabelSelector: Hashable {
     init(_ value: ComposeValue) throws(FileNote) {
         self.init(plain: value["matchLabels"])
         for item in value["matchExpressions"]?.items ?? [] {
-            let label = try item["key"]?.string("key") ?? ""
-            let word = try item["operator"]?.string("operator") ?? ""
+            let label = try item["key"]?.requireString("key") ?? ""
+            let word = try item["operator"]?.requireString("operator") ?? ""
             guard let way = Operator(rawValue: word) else {
-                throw item.note(
+                throw item.errorAtLocation(
                     "unknown operator \"\(word)\"", fix: "use In, NotIn, Exists or DoesNotExist")
             }
-            let values = try item["values"]?.strings("values") ?? []
+            let values = try item["values"]?.requireStrings("values") ?? []
             guard values.isEmpty == (way == .exists || way == .isMissing) else {
-                throw item.note(
+                throw item.errorAtLocation(
                     "\(label) \(word) has \(values.isEmpty ? "no" : "unexpected") values",
                     fix: values.isEmpty ? "add values: […]" : "remove values")
             }

@@ -44,7 +44,7 @@ package struct ManifestField: Sendable {
     }
 
     /// Returns a field for each of `names`, all handled in the same way.
-    static func all(_ names: String..., fate: ComposeKey.Handling = .asWritten) -> [ManifestField] {
+    static func makeFields(_ names: String..., fate: ComposeKey.Handling = .asWritten) -> [ManifestField] {
         names.map { ManifestField($0, fate) }
     }
 }
@@ -72,13 +72,14 @@ extension ManifestField {
     /// nil if there is none.
     private static func parentPath(of name: String, in fields: [ManifestField]) -> String? {
         var locations: [String] = []
-        func search(_ fields: [ManifestField], _ path: String) {
+        func collectParentPaths(_ fields: [ManifestField], _ path: String) {
             for field in fields {
                 if field.name == name, !path.isEmpty { locations.append(path) }
-                search(field.content.nestedFields, path.isEmpty ? field.name : "\(path).\(field.name)")
+                collectParentPaths(
+                    field.content.nestedFields, path.isEmpty ? field.name : "\(path).\(field.name)")
             }
         }
-        search(fields, "")
+        collectParentPaths(fields, "")
         guard let least = locations.map(\.count).min() else { return nil }
         return locations.first { $0.count == least }
     }

@@ -79,7 +79,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
     package static let watching: [String] = ["ServiceMonitor", "PodMonitor", "PrometheusRule", "Probe"]
 
     /// Returns how mesh handles an object whose kind isn't a `ManifestKind`.
-    static func handling(of kind: String, _ version: String) -> ComposeKey.Handling {
+    static func handling(ofUnsupportedKind kind: String, apiVersion version: String) -> ComposeKey.Handling {
         let isOwn = !version.contains(".") || version.contains(".k8s.io/")
         if isOwn, idle.contains(kind) { return .withoutEffect(.notes) }
         if watching.contains(kind) {

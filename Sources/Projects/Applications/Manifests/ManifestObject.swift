@@ -49,7 +49,7 @@ package struct ManifestObjects: Sendable {
     ///   - namespace: the namespace for objects that don't specify one.
     package init(_ documents: [ComposeValue], namespace: String = "default") {
         self.namespace = namespace
-        for document in documents where !document.isNull { add(document, depth: 0) }
+        for document in documents where !document.isNull { addDocument(document, depth: 0) }
     }
 
     /// Returns whether a YAML document is a Kubernetes manifest.
@@ -57,23 +57,23 @@ package struct ManifestObjects: Sendable {
         value["mesh"] == nil && value["apiVersion"] != nil && value["kind"] != nil
     }
 
-    private mutating func add(_ value: ComposeValue, depth: Int) {
+    private mutating func addDocument(_ value: ComposeValue, depth: Int) {
         guard case .mapping(let entries) = value.content else {
-            return reject(
+            return addRejection(
                 value, "document", "a document must be a mapping, but is \(value.diagnosticDescription)",
                 "start it with apiVersion: and kind:"
             )
         }
         guard let word = value["kind"]?.text else {
-            return reject(
+            return addRejection(
                 value, "document", "the document has no kind", "add its kind, such as kind: Deployment")
         }
         if word == "List" || word.hasSuffix("List") && value["items"] != nil {
             guard depth < Limits.manifestListsMaximum else {
-                return reject(
+                return addRejection(
                     value, word, "lists are nested too deeply", "write the objects as separate documents")
             }
-            for item in value["items"]?.items ?? [] { add(item, depth: depth + 1) }
+            for item in value["items"]?.items ?? [] { addDocument(item, depth: depth + 1) }
             return
         }
         let version = value["apiVersion"]?.text ?? ""
@@ -81,12 +81,12 @@ package struct ManifestObjects: Sendable {
         guard let kind = ManifestKind(rawValue: word) else {
             return addFinding(
                 value, line, "\(word)/\(value["metadata"]?["name"]?.text ?? "")",
-                ManifestKind.handling(of: word, version))
+                ManifestKind.handling(ofUnsupportedKind: word, apiVersion: version))
         }
         let name = value["metadata"]?["name"]?.text ?? ""
         guard !name.isEmpty else {
             let isGenerated = value["metadata"]?["generateName"] != nil
-            return reject(
+            return addRejection(
                 value, word,
                 isGenerated ? "generateName isn't supported" : "the object has no name",
                 "add metadata: {name: …}")
@@ -143,7 +143,7 @@ package struct ManifestObjects: Sendable {
         }
     }
 
-    private mutating func reject(_ value: ComposeValue, _ key: String, _ what: String, _ fix: String) {
+    private mutating func addRejection(_ value: ComposeValue, _ key: String, _ what: String, _ fix: String) {
         addFinding(value, value.line, key, .refused(what, fix: fix))
     }
 
@@ -155,11 +155,11 @@ package struct ManifestObjects: Sendable {
 
     // MARK: Lookup
 
-    func find(_ kind: ManifestKind, _ name: String, in namespace: String) -> ManifestObject? {
+    func object(_ kind: ManifestKind, _ name: String, in namespace: String) -> ManifestObject? {
         all.first { $0.kind == kind && $0.name == name && $0.namespace == namespace }
     }
 
-    func all(_ kind: ManifestKind, in namespace: String? = nil) -> [ManifestObject] {
+    func objects(ofKind kind: ManifestKind, in namespace: String? = nil) -> [ManifestObject] {
         all.filter { $0.kind == kind && (namespace == nil || $0.namespace == namespace) }
     }
 

@@ -14,7 +14,7 @@ package struct ManifestPlan {
     package private(set) var caddyfile = ""
 
     /// The files that make up the workloads' volumes.
-    package private(set) var files: [ManifestFile] = []
+    package private(set) var files: [ManifestVolumeFile] = []
 
     /// A function that chooses a free host port in the range for a published port. The choice stays the same from then on.
     package typealias FreePort = (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
@@ -31,15 +31,15 @@ package struct ManifestPlan {
     ) {
         objects = ManifestObjects(documents, namespace: namespace)
         findings = objects.findings
-        for object in objects.all where !object.kind.isWorkload { validateObject(at: object) }
-        for object in objects.all where object.kind.isWorkload { add(object) }
+        for object in objects.all where !object.kind.isWorkload { validateNonWorkloadObject(object) }
+        for object in objects.all where object.kind.isWorkload { addWorkloads(object) }
         let instances = ManifestScalingRules(&workloads, callees, objects)
         // A finding about a value replaces the default finding for its field.
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
         connectWorkloads(freePort, relay: relay)
-        addRoutes()
+        buildIngressCaddyfile()
         findings = findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)
@@ -47,12 +47,12 @@ package struct ManifestPlan {
 
     // MARK: Objects other than workloads
 
-    private mutating func validateObject(at object: ManifestObject) {
+    private mutating func validateNonWorkloadObject(_ object: ManifestObject) {
         addFinding(object, object.kind.fate)
         if case .refused = object.kind.fate { return }
-        inspect(object.value, by: object.kind.fields, at: object.title, of: object)
+        inspectFields(of: object.value, allowedFields: object.kind.fields, at: object.title, in: object)
         guard object.kind == .configMap || object.kind == .secret else { return }
-        recordingErrors(object) { () throws(FileNote) in _ = try ManifestData.read(object) }
+        recordingErrors(object) { () throws(FileNote) in _ = try ConfigMapAndSecretData.read(object) }
     }
 
     private mutating func addFinding(_ object: ManifestObject, _ fate: ComposeKey.Handling) {
@@ -60,8 +60,9 @@ package struct ManifestPlan {
             ComposeFinding(file: object.value.source.path, line: object.line, key: object.title, fate: fate))
     }
 
-    private mutating func inspect(
-        _ value: ComposeValue, by fields: [ManifestField], at path: String, of object: ManifestObject
+    private mutating func inspectFields(
+        of value: ComposeValue, allowedFields fields: [ManifestField], at path: String,
+        in object: ManifestObject
     ) {
         for entry in value.entries where !entry.value.isNull {
             let field = fields.first { $0.name == entry.key }
@@ -75,7 +76,9 @@ package struct ManifestPlan {
                     ComposeFinding(file: value.source.path, line: entry.line, key: key, fate: fate))
             }
             guard case .fields(let below)? = field?.content else { continue }
-            for item in entry.value.items { inspect(item, by: below, at: key, of: object) }
+            for item in entry.value.items {
+                inspectFields(of: item, allowedFields: below, at: key, in: object)
+            }
         }
     }
 
@@ -91,7 +94,7 @@ package struct ManifestPlan {
     // MARK: Workloads
 
     /// Returns the ordinals of an object whose Pods are separate workloads, or nil if the object is a single workload.
-    private static func ordinals(_ object: ManifestObject) throws(FileNote) -> Range<Int>? {
+    private static func podOrdinals(_ object: ManifestObject) throws(FileNote) -> Range<Int>? {
         let key: String
         switch object.kind {
         case .statefulSet: key = "replicas"
@@ -100,38 +103,40 @@ package struct ManifestPlan {
             key = "completions"
         default: return nil
         }
-        let count = try object.jobSpec?[key]?.integer(key) ?? 1
+        let count = try object.jobSpec?[key]?.requireNonNegativeInteger(key) ?? 1
         guard count <= Limits.manifestOrdinalsMaximum else {
-            throw (object.jobSpec?[key] ?? object.value).note(
+            throw (object.jobSpec?[key] ?? object.value).errorAtLocation(
                 "\(key): \(count) would create too many workloads",
                 fix: "use at most \(Limits.manifestOrdinalsMaximum)")
         }
-        let first = try object.spec?["ordinals"]?["start"]?.integer("start") ?? 0
+        let first = try object.spec?["ordinals"]?["start"]?.requireNonNegativeInteger("start") ?? 0
         return first..<min(first, 1 << 30) + count
     }
 
-    private mutating func add(_ object: ManifestObject) {
+    private mutating func addWorkloads(_ object: ManifestObject) {
         let found: Range<Int>?
-        do throws(FileNote) { found = try ManifestPlan.ordinals(object) } catch {
+        do throws(FileNote) { found = try ManifestPlan.podOrdinals(object) } catch {
             return addFinding(object, .refused(error.error.what, fix: error.error.fix))
         }
-        guard let ordinals = found else { return add(object, ordinal: nil, isFirst: true) }
+        guard let ordinals = found else { return addWorkload(object, ordinal: nil, isFirst: true) }
         if ordinals.isEmpty {
             addFinding(object, .otherwise("no workload is created, because the number of instances is 0"))
         }
-        for ordinal in ordinals { add(object, ordinal: ordinal, isFirst: ordinal == ordinals.lowerBound) }
+        for ordinal in ordinals {
+            addWorkload(object, ordinal: ordinal, isFirst: ordinal == ordinals.lowerBound)
+        }
     }
 
-    private mutating func add(_ object: ManifestObject, ordinal: Int?, isFirst: Bool) {
+    private mutating func addWorkload(_ object: ManifestObject, ordinal: Int?, isFirst: Bool) {
         let name: WorkloadName
-        do throws(FileNote) { name = try self.name(of: object, ordinal) } catch {
+        do throws(FileNote) { name = try self.assignWorkloadName(of: object, ordinal) } catch {
             return addFinding(object, .refused(error.error.what, fix: error.error.fix))
         }
         var reader = PodReader(object, named: name, ordinal: ordinal, in: objects)
         if let ordinal, object.kind != .statefulSet {
             reader.variables.append("JOB_COMPLETION_INDEX=\(ordinal)")
         }
-        reader.read()
+        reader.readObject()
         let isRefused = reader.findings.contains(where: \.isRefusal)
         if isFirst {
             if !isRefused { addFinding(object, .asWritten) }
@@ -148,7 +153,7 @@ package struct ManifestPlan {
                 )
             }
         }
-        let member = PolicyMember(name: name, labels: object.podLabels, ports: reader.ports)
+        let member = NetworkPolicySubject(name: name, labels: object.podLabels, ports: reader.ports)
         callees.append(
             ManifestServices.Callee(
                 object: object, member: member,
@@ -163,19 +168,21 @@ package struct ManifestPlan {
 
     /// Returns and reserves the workload name for an object: its name with its ordinal, plus its kind if an earlier object has
     /// the same name.
-    private mutating func name(of object: ManifestObject, _ ordinal: Int?) throws(FileNote) -> WorkloadName {
+    private mutating func assignWorkloadName(of object: ManifestObject, _ ordinal: Int?) throws(FileNote)
+        -> WorkloadName
+    {
         let suffix = ordinal.map { "-\($0)" } ?? ""
         let label = ProgramName.sanitized(object.name)
-        func made(_ label: String) throws(FileNote) -> WorkloadName {
+        func makeWorkloadName(_ label: String) throws(FileNote) -> WorkloadName {
             try object.value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseWorkloadName(namespace: object.namespace, name: label + suffix)
             }
         }
-        var name = try made(label)
+        var name = try makeWorkloadName(label)
         if !names.insert(name).inserted {
-            name = try made("\(label)-\(object.kind.rawValue.lowercased())")
+            name = try makeWorkloadName("\(label)-\(object.kind.rawValue.lowercased())")
             guard names.insert(name).inserted else {
-                throw object.value.note(
+                throw object.value.errorAtLocation(
                     "another object is also named \(name.name)", fix: "rename one of them")
             }
         }
@@ -200,8 +207,8 @@ package struct ManifestPlan {
                     fate: .refused(error.error.what, fix: error.error.fix)))
             return
         }
-        let published = services.publications(policies, freePort)
-        workloads += services.relays.map { $0.workload(relay) }
+        let published = services.publishedHostPorts(policies, freePort)
+        workloads += services.relays.map { $0.makeWorkload(relayCommand: relay) }
         let ingress = IngressSites(services.routes, objects)
         findings += policies.findings + ingress.findings
         let members = services.callees.map(\.member)
@@ -209,13 +216,13 @@ package struct ManifestPlan {
         for index in workloads.indices {
             let name = workloads[index].configuration.workload
             guard let member = members.first(where: { $0.name == name }) else { continue }
-            let (calls, egress) = policies.calls(member, among: members)
+            let (calls, egress) = policies.outboundRules(for: member, allWorkloads: members)
             workloads[index].configuration.calls = calls.filter { $0.target != name }
             workloads[index].ownCalls = calls.filter { $0.target == name }
-            workloads[index].listNames = services.headlessNames(of: name)
+            workloads[index].listNames = services.headlessServiceNames(selecting: name)
             workloads[index].configuration.egress = egress
             workloads[index].configuration.names += services.dnsNames(in: name.namespace)
-            let (accepts, serves) = policies.accepts(member, among: members)
+            let (accepts, serves) = policies.inboundRules(for: member, allWorkloads: members)
             let isAny = serves.contains(.any)
             workloads[index].configuration.accepts = accepts
             workloads[index].configuration.serves = serves + (isAny ? member.targets.keys.sorted() : [])
@@ -244,18 +251,18 @@ package struct ManifestPlan {
     // MARK: Ingress routes
 
     /// Translates the routes of each Ingress for Caddy.
-    private mutating func addRoutes() {
+    private mutating func buildIngressCaddyfile() {
         var proxy = TraefikLabels()
-        for object in objects.all(.ingress) {
+        for object in objects.objects(ofKind: .ingress) {
             for rule in object.spec?["rules"]?.items ?? [] {
                 let paths = rule["http"]?["paths"]?.items ?? []
-                proxy.add(
+                proxy.addRoutes(
                     paths.compactMap { path in
                         guard let service = path["backend"]?["service"], let name = service["name"]?.text
                         else { return nil }
                         let port =
                             service["port"]?["number"]?.text
-                            ?? port(service["port"]?["name"]?.text, of: name, object)
+                            ?? servicePortNumber(service["port"]?["name"]?.text, of: name, object)
                         let prefix = path["path"]?.text
                         return TraefikLabels.Route(
                             hosts: [rule["host"]?.text ?? ":80"], path: prefix == "/" ? nil : prefix,
@@ -268,8 +275,8 @@ package struct ManifestPlan {
     }
 
     /// Returns the number of a Service's port `name`, falling back on its first port, or on 80.
-    private func port(_ name: String?, of service: String, _ object: ManifestObject) -> String {
-        let ports = objects.find(.service, service, in: object.namespace)?.spec?["ports"]?.items ?? []
+    private func servicePortNumber(_ name: String?, of service: String, _ object: ManifestObject) -> String {
+        let ports = objects.object(.service, service, in: object.namespace)?.spec?["ports"]?.items ?? []
         return (ports.first { $0["name"]?.text == name } ?? ports.first)?["port"]?.text ?? "80"
     }
 }

@@ -14,12 +14,12 @@ struct ManifestScalingRules {
     ) {
         self.objects = objects
         self.callees = callees
-        for object in objects.all(.horizontalPodAutoscaler) {
+        for object in objects.objects(ofKind: .horizontalPodAutoscaler) {
             recordingErrors(object) { (own) throws(FileNote) in
                 try own.applyAutoscaler(&workloads, by: object)
             }
         }
-        for object in objects.all(.podDisruptionBudget) {
+        for object in objects.objects(ofKind: .podDisruptionBudget) {
             recordingErrors(object) { (own) throws(FileNote) in
                 try own.applyDisruptionBudget(&workloads, by: object)
             }
@@ -77,10 +77,10 @@ struct ManifestScalingRules {
             return
         }
         var range = AutoscalingRange()
-        range.least = UInt64(try object.spec?["minReplicas"]?.integer("minReplicas") ?? 1)
-        range.most = UInt64(try object.spec?["maxReplicas"]?.integer("maxReplicas") ?? 0)
+        range.least = UInt64(try object.spec?["minReplicas"]?.requireNonNegativeInteger("minReplicas") ?? 1)
+        range.most = UInt64(try object.spec?["maxReplicas"]?.requireNonNegativeInteger("maxReplicas") ?? 0)
         guard (1...range.most).contains(range.least), range.most <= Limits.instancesMaximum else {
-            throw (object.spec?["maxReplicas"] ?? object.value).note(
+            throw (object.spec?["maxReplicas"] ?? object.value).errorAtLocation(
                 "invalid range of \(range.least) to \(range.most) instances",
                 fix: "set minReplicas to at least 1, and maxReplicas to at most \(Limits.instancesMaximum)")
         }
@@ -151,22 +151,22 @@ struct ManifestScalingRules {
             return .share(try self.utilizationPercent(share, "averageUtilization"))
         }
         guard let amount = measure["target"]?["averageValue"] ?? measure["targetAverageValue"] else {
-            throw measure.note(
+            throw measure.errorAtLocation(
                 "the metric \(name) has no target",
                 fix: "add target: {type: Utilization, averageUtilization: 70}")
         }
-        let number = try amount.quantity("averageValue") * (name == "cpu" ? 1_000 : 1)
+        let number = try amount.requireQuantity("averageValue") * (name == "cpu" ? 1_000 : 1)
         guard number >= 1, number <= 0x1p60 else {
-            throw amount.note(
+            throw amount.errorAtLocation(
                 "averageValue \(amount.text ?? "") is out of range", fix: "use a value such as 500m or 512Mi")
         }
         return .each(UInt64(number.rounded()))
     }
 
     private static func utilizationPercent(_ value: ComposeValue, _ key: String) throws(FileNote) -> UInt64 {
-        let share = UInt64(try value.integer(key))
+        let share = UInt64(try value.requireNonNegativeInteger(key))
         guard (1...Limits.rangeShareMaximum).contains(share) else {
-            throw value.note(
+            throw value.errorAtLocation(
                 "\(key): \(share) is not a valid percentage of the request", fix: "use a value such as 70")
         }
         return share
@@ -175,21 +175,21 @@ struct ManifestScalingRules {
     private mutating func readBehavior(_ object: ManifestObject, _ range: inout AutoscalingRange)
         throws(FileNote)
     {
-        func timeout(
+        func stabilizationWindow(
             _ key: String, _ usual: MonotonicTime.Duration?
         ) throws(FileNote) -> MonotonicTime.Duration? {
             let rules = object.spec?["behavior"]?[key]
             if rules?["selectPolicy"]?.text == "Disabled" { return nil }
             guard let window = rules?["stabilizationWindowSeconds"] else { return usual }
-            let seconds = try window.integer("stabilizationWindowSeconds")
+            let seconds = try window.requireNonNegativeInteger("stabilizationWindowSeconds")
             guard seconds <= Int(Limits.scaleDurationMaximum.milliseconds / 1_000) else {
-                throw window.note(
+                throw window.errorAtLocation(
                     "a stabilization window of \(seconds) s is too long", fix: "use at most 3600")
             }
             return .seconds(UInt64(seconds))
         }
-        range.upAfter = try timeout("scaleUp", range.upAfter)
-        range.downAfter = try timeout("scaleDown", range.downAfter)
+        range.upAfter = try stabilizationWindow("scaleUp", range.upAfter)
+        range.downAfter = try stabilizationWindow("scaleDown", range.downAfter)
     }
 
     // MARK: Disruption budgets
@@ -212,13 +212,14 @@ struct ManifestScalingRules {
         let least = object.spec?["minAvailable"]
         let missing = object.spec?["maxUnavailable"]
         if let least, missing != nil {
-            throw least.note("minAvailable and maxUnavailable are both set", fix: "keep one of them")
+            throw least.errorAtLocation(
+                "minAvailable and maxUnavailable are both set", fix: "keep one of them")
         }
         guard let value = least ?? missing else {
-            throw object.value.note(
+            throw object.value.errorAtLocation(
                 "the budget has neither minAvailable nor maxUnavailable", fix: "add maxUnavailable: 1")
         }
-        let text = try value.string(least == nil ? "maxUnavailable" : "minAvailable")
+        let text = try value.requireString(least == nil ? "maxUnavailable" : "minAvailable")
         var budget = AvailabilityBudget(
             try value.withSourceLocation { () throws(ConfigurationError) in
                 try AvailabilityBudget.parseAmount(text)
@@ -243,9 +244,9 @@ struct ManifestScalingRules {
 
 extension ManifestField {
     static let autoscaler: [ManifestField] = {
-        let target = all("type", "averageUtilization", "averageValue", "value")
+        let target = makeFields("type", "averageUtilization", "averageValue", "value")
         let measure =
-            all("name", "container", "targetAverageUtilization", "targetAverageValue") + [
+            makeFields("name", "container", "targetAverageUtilization", "targetAverageValue") + [
                 ManifestField("target", .asWritten, "", .fields(target))
             ]
         let others = ["pods", "object", "external"].map {
@@ -263,13 +264,14 @@ extension ManifestField {
             ManifestField("tolerance", .otherwise("always 10%")),
         ]
         return [
-            ManifestField("scaleTargetRef", .asWritten, "", .fields(all("apiVersion", "kind", "name"))),
+            ManifestField(
+                "scaleTargetRef", .asWritten, "", .fields(makeFields("apiVersion", "kind", "name"))),
             ManifestField("minReplicas"), ManifestField("maxReplicas"),
             ManifestField(
                 "metrics", .asWritten,
                 "`cpu` and `memory`, relative to `resources.requests` or as an absolute value",
                 .fields(
-                    all("type") + [
+                    makeFields("type") + [
                         ManifestField("resource", .asWritten, "", .fields(measure)),
                         ManifestField(
                             "containerResource",
@@ -289,7 +291,7 @@ extension ManifestField {
     static let disruptionBudget: [ManifestField] = [
         ManifestField(
             "selector", .asWritten, "matches the labels of all objects in the files",
-            .fields(all("matchLabels", "matchExpressions"))),
+            .fields(makeFields("matchLabels", "matchExpressions"))),
         ManifestField("minAvailable"), ManifestField("maxUnavailable"),
         ManifestField(
             "unhealthyPodEvictionPolicy", .otherwise("an instance that isn't ready may always be moved")),

@@ -7,7 +7,7 @@ struct ManifestServices {
     /// A workload that may be called, with its Pod's labels.
     struct Callee {
         var object: ManifestObject
-        var member: PolicyMember
+        var member: NetworkPolicySubject
         /// The Pod's own DNS name: a per-instance name such as `web-0`, or its `hostname`.
         var hostName: String?
         /// The name of the Service under which the host name resolves.
@@ -31,10 +31,10 @@ struct ManifestServices {
     init(_ callees: [Callee], _ objects: ManifestObjects) {
         self.callees = callees
         self.objects = objects
-        for service in objects.all(.service) {
+        for service in objects.objects(ofKind: .service) {
             // An ExternalName Service has no Pods.
             if service.spec?["type"]?.text == "ExternalName" { continue }
-            recordingErrors(service) { (names) throws(FileNote) in try names.add(service) }
+            recordingErrors(service) { (names) throws(FileNote) in try names.addService(service) }
         }
         // Refresh each route's copies of its callees, because port mappings added by one Service also affect the other Services.
         for index in routes.indices {
@@ -45,7 +45,7 @@ struct ManifestServices {
     }
 
     /// Converts a name to environment variable style, so that `redis-master` becomes `REDIS_MASTER`.
-    static func variableName(_ name: String) -> String {
+    static func environmentVariableName(_ name: String) -> String {
         String(name.uppercased().map { $0.isLetter || $0.isNumber ? $0 : "_" })
     }
 
@@ -71,7 +71,7 @@ struct ManifestServices {
 
     // MARK: Ports
 
-    private mutating func add(_ service: ManifestObject) throws(FileNote) {
+    private mutating func addService(_ service: ManifestObject) throws(FileNote) {
         guard let wanted = service.spec?["selector"], !wanted.entries.isEmpty else {
             return addFinding(
                 service, "selector",
@@ -95,7 +95,8 @@ struct ManifestServices {
             var ports: [(port: ServicePort, own: UInt16)] = []
             for port in service.spec?["ports"]?.items ?? [] {
                 let number = ServicePort(
-                    try (port["port"] ?? port).port("port"), try port["protocol"]?.flowProtocol() ?? .tcp)
+                    try (port["port"] ?? port).requirePort("port"),
+                    try port["protocol"]?.requireProtocol() ?? .tcp)
                 ports.append(
                     (
                         number,
@@ -103,7 +104,7 @@ struct ManifestServices {
                     ))
             }
             if ports.contains(where: { callees[index].dialled[$0.port] ?? $0.own != $0.own }) {
-                led.append(try addForwarder(ports, to: index, service, isOnly: found.count == 1))
+                led.append(try addForwarder(ports, to: index, service, isOnlyBackend: found.count == 1))
             } else {
                 for (port, own) in ports { callees[index].mapPort(port, to: own) }
                 led.append(callees[index])
@@ -116,7 +117,8 @@ struct ManifestServices {
     /// address, on which each port maps to a single target. Network policies treat the forwarder like the workload that it
     /// forwards to.
     private mutating func addForwarder(
-        _ ports: [(port: ServicePort, own: UInt16)], to index: Int, _ service: ManifestObject, isOnly: Bool
+        _ ports: [(port: ServicePort, own: UInt16)], to index: Int, _ service: ManifestObject,
+        isOnlyBackend isOnly: Bool
     ) throws(FileNote) -> Callee {
         let member = callees[index].member
         let targets = Set(ports.map(\.own)).sorted().map { ServicePort($0, .tcp) }
@@ -128,14 +130,14 @@ struct ManifestServices {
         guard let name, ports.allSatisfy({ $0.port.protocol == .tcp }),
             targets.allSatisfy({ callees[index].dialled[$0] ?? $0.port == $0.port })
         else {
-            throw (service.spec?["ports"] ?? service.value).note(
+            throw (service.spec?["ports"] ?? service.value).errorAtLocation(
                 "another Service maps one of these ports of \(member.name) to a different target",
                 fix: "change the port of one Service")
         }
         for target in targets { callees[index].mapPort(target, to: target.port) }
         let own = callees[index].member.ports.filter { targets.contains($0.port) }
         var relay = Callee(
-            object: service, member: PolicyMember(name: name, labels: member.labels, ports: own))
+            object: service, member: NetworkPolicySubject(name: name, labels: member.labels, ports: own))
         for (port, own) in ports { relay.mapPort(port, to: own) }
         callees.append(relay)
         relays.append(
@@ -151,7 +153,7 @@ struct ManifestServices {
 
     /// Resolves `targetPort`, which is a number or the name of a container port, and defaults to the Service's port.
     private static func targetPort(
-        _ value: ComposeValue?, _ port: ServicePort, _ member: PolicyMember
+        _ value: ComposeValue?, _ port: ServicePort, _ member: NetworkPolicySubject
     ) throws(FileNote) -> UInt16 {
         guard let value, let text = value.text, text != "0" else { return port.port }
         if let number = UInt16(text) { return number }
@@ -159,7 +161,7 @@ struct ManifestServices {
             return named.port.port
         }
         let names = member.ports.map(\.name).filter { !$0.isEmpty }
-        throw value.note(
+        throw value.errorAtLocation(
             "\(member.name) has no port \(text)",
             fix: SpellingSuggestion.closestMatch(to: text, in: names).map { "did you mean \($0)?" }
                 ?? "add {name: \(text), containerPort: …} to its container")
@@ -170,7 +172,7 @@ struct ManifestServices {
     /// Returns the DNS names by which workloads in `namespace` reach the Services.
     func dnsNames(in namespace: String) -> [NameAlias] {
         var names: [NameAlias] = []
-        func add(_ name: String, of service: ManifestObject, _ target: NameAlias.Target) {
+        func addAliases(_ name: String, of service: ManifestObject, _ target: NameAlias.Target) {
             let whole = "\(name).\(service.namespace)"
             let own = service.namespace == namespace ? [name] : []
             for text in own + [whole, "\(whole).svc", "\(whole).svc.cluster.local"] {
@@ -186,7 +188,7 @@ struct ManifestServices {
         }
         for route in routes {
             for callee in route.callees {
-                add(route.service.name, of: route.service, .workload(callee.member.name))
+                addAliases(route.service.name, of: route.service, .workload(callee.member.name))
             }
             // Give each workload of a headless Service its own DNS name. These names tell a sidecar that the Service's name
             // resolves to all the workloads.
@@ -194,7 +196,8 @@ struct ManifestServices {
             for callee in route.callees {
                 let own = callee.subdomain == route.service.name ? callee.hostName : nil
                 guard let hostName = own ?? (isGroup ? callee.member.name.name : nil) else { continue }
-                add("\(hostName).\(route.service.name)", of: route.service, .workload(callee.member.name))
+                addAliases(
+                    "\(hostName).\(route.service.name)", of: route.service, .workload(callee.member.name))
             }
         }
         for route in routes {
@@ -202,15 +205,15 @@ struct ManifestServices {
                 names.append(known)
             }
         }
-        for service in objects.all(.service) where service.spec?["type"]?.text == "ExternalName" {
+        for service in objects.objects(ofKind: .service) where service.spec?["type"]?.text == "ExternalName" {
             guard let outside = service.spec?["externalName"]?.text?.lowercased() else { continue }
             let own = names.filter { $0.name == outside }
             if own.isEmpty, !outside.hasSuffix(".svc.cluster.local") {
-                add(
+                addAliases(
                     service.name, of: service,
                     NetworkAddressSyntax.isAddress(outside) ? .address(outside) : .host(outside))
             }
-            for name in own { add(service.name, of: service, name.target) }
+            for name in own { addAliases(service.name, of: service, name.target) }
         }
         return names
     }
@@ -241,7 +244,7 @@ struct ManifestServices {
     }
 
     /// Returns the names of the headless Services that select the workload. These names resolve to its individual instances.
-    func headlessNames(of name: WorkloadName) -> [String] {
+    func headlessServiceNames(selecting name: WorkloadName) -> [String] {
         routes.filter { route in
             route.service.spec?["clusterIP"]?.text == "None"
                 && route.callees.contains { $0.member.name == name }
@@ -260,17 +263,18 @@ struct ManifestServices {
     // MARK: Published ports
 
     /// Returns the host ports that NodePort and LoadBalancer Services publish, keyed by target workload.
-    mutating func publications(
+    mutating func publishedHostPorts(
         _ policies: NetworkPolicies, _ freePort: ManifestPlan.FreePort
     ) -> [WorkloadName: [PortPublication]] {
         var found: [WorkloadName: [PortPublication]] = [:]
-        let named = objects.all(.service).flatMap { $0.spec?["ports"]?.items ?? [] }.compactMap { port in
+        let named = objects.objects(ofKind: .service).flatMap { $0.spec?["ports"]?.items ?? [] }.compactMap {
+            port in
             (port["nodePort"]?.text).flatMap { UInt16($0) }.map {
-                ServicePort($0, (try? port["protocol"]?.flowProtocol()) ?? .tcp)
+                ServicePort($0, (try? port["protocol"]?.requireProtocol()) ?? .tcp)
             }
         }
         func free(_ name: WorkloadName, _ open: PortPublication, _ range: ClosedRange<UInt16>) -> UInt16? {
-            Set(named).freePort(in: range, open.port.protocol) { freePort(name, open, $0) }
+            Set(named).freePortNotInSet(in: range, open.port.protocol) { freePort(name, open, $0) }
         }
         for route in routes {
             let type = route.service.spec?["type"]?.text ?? "ClusterIP"
@@ -285,7 +289,7 @@ struct ManifestServices {
             recordingErrors(route.service) { (names) throws(FileNote) in
                 for port in route.service.spec?["ports"]?.items ?? [] {
                     guard
-                        let open = try names.publication(
+                        let open = try names.makePublishedPort(
                             port, route.service, callee.member, policies, free)
                     else {
                         continue
@@ -297,12 +301,13 @@ struct ManifestServices {
         return found
     }
 
-    private mutating func publication(
-        _ port: ComposeValue, _ service: ManifestObject, _ member: PolicyMember, _ policies: NetworkPolicies,
+    private mutating func makePublishedPort(
+        _ port: ComposeValue, _ service: ManifestObject, _ member: NetworkPolicySubject,
+        _ policies: NetworkPolicies,
         _ freePort: ManifestPlan.FreePort
     ) throws(FileNote) -> PortPublication? {
         let number = ServicePort(
-            try (port["port"] ?? port).port("port"), try port["protocol"]?.flowProtocol() ?? .tcp)
+            try (port["port"] ?? port).requirePort("port"), try port["protocol"]?.requireProtocol() ?? .tcp)
         let own = member.targetPort(number)
         var open = PortPublication(port: number, target: own.port)
         if let clients = try ManifestServices.allowedClients(
@@ -322,10 +327,10 @@ struct ManifestServices {
         // A LoadBalancer is published on the Service's own port.
         guard service.spec?["type"]?.text == "NodePort" else { return open }
         if let wanted = port["nodePort"], !wanted.isNull, wanted.text != "0" {
-            open.port = ServicePort(try wanted.port("nodePort"), number.protocol)
+            open.port = ServicePort(try wanted.requirePort("nodePort"), number.protocol)
         } else {
             guard let free = freePort(member.name, open, 30_000...32_767) else {
-                throw port.note("no host port is free for \(number.port)", fix: "set nodePort")
+                throw port.errorAtLocation("no host port is free for \(number.port)", fix: "set nodePort")
             }
             open.port = ServicePort(free, number.protocol)
             addFinding(
@@ -341,7 +346,7 @@ struct ManifestServices {
     ) throws(FileNote) -> [IPNetwork]? {
         var ranges: [IPNetwork] = []
         for item in service.spec?["loadBalancerSourceRanges"]?.items ?? [] {
-            let text = try item.string("loadBalancerSourceRanges")
+            let text = try item.requireString("loadBalancerSourceRanges")
             ranges.append(
                 try item.withSourceLocation { () throws(ConfigurationError) in try IPNetwork(parsing: text) })
         }

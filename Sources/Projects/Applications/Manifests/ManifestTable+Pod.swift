@@ -39,7 +39,7 @@ extension ManifestField {
             ManifestField("nodeName") { (pod, value) throws(FileNote) in try pod.readNodeName(value) },
             ManifestField("affinity", .asWritten, "", .fields(affinity)),
             ManifestField("hostname") { (pod, value) throws(FileNote) in
-                let text = try value.string("hostname")
+                let text = try value.requireString("hostname")
                 pod.configuration.image.hostName = try value.withSourceLocation {
                     () throws(ConfigurationError) in
                     try ConfigurationGrammar.parseHostName(text)
@@ -47,7 +47,7 @@ extension ManifestField {
             },
             ManifestField(
                 "subdomain", .asWritten, "with `hostname`, `HOSTNAME.SUBDOMAIN` also resolves to the Pod"),
-            ManifestField("hostAliases", .asWritten, "", .fields(all("ip", "hostnames"))) {
+            ManifestField("hostAliases", .asWritten, "", .fields(makeFields("ip", "hostnames"))) {
                 (pod, value) throws(FileNote) in try pod.readHostAliases(value)
             },
             ManifestField("volumes", .asWritten, "", .fields(volumes)) { (pod, value) throws(FileNote) in
@@ -80,7 +80,7 @@ extension ManifestField {
             ManifestField("hostPID") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
             ManifestField("hostIPC") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
             ManifestField("shareProcessNamespace") { (pod, value) throws(FileNote) in
-                pod.configuration.hasInit = try value.boolean("shareProcessNamespace")
+                pod.configuration.hasInit = try value.requireBoolean("shareProcessNamespace")
             },
             ManifestField("os", .asWritten, "", .fields([ManifestField("name")])),
             ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
@@ -92,18 +92,18 @@ extension ManifestField {
             ManifestField("hostUsers", .withoutEffect(.kernel)),
             ManifestField("ephemeralContainers", .otherwise("use mesh exec to run programs in the Pod")),
         ]
-        + all(
+        + makeFields(
             "tolerations", "topologySpreadConstraints", "priority", "priorityClassName", "preemptionPolicy",
             "overhead",
             "schedulerName", fate: .withoutEffect(.spreading))
-        + all(
+        + makeFields(
             "runtimeClassName", "readinessGates", "schedulingGates", "resourceClaims", "resources",
             "hostnameOverride",
             fate: .withoutEffect(.notes))
 
     private static func rejectHostSharing(_ value: ComposeValue) throws(FileNote) {
-        guard try value.boolean("it"), case .refused(let what, let fix) = shared else { return }
-        throw value.note(what, fix: fix)
+        guard try value.requireBoolean("it"), case .refused(let what, let fix) = shared else { return }
+        throw value.errorAtLocation(what, fix: fix)
     }
 
     private static let affinity: [ManifestField] = [
@@ -123,7 +123,7 @@ extension ManifestField {
     // MARK: Volumes
 
     private static let chosen =
-        all("items", "optional") + [
+        makeFields("items", "optional") + [
             ManifestField("defaultMode", .otherwise("all users in the container can read the files"))
         ]
 
@@ -134,24 +134,24 @@ extension ManifestField {
                 "emptyDir", .asWritten,
                 "stored on disk while the instance stays on its host with the same images, commands and "
                     + "variables; each `subPath` is a separate directory",
-                .fields(all("medium", "sizeLimit"))),
-            ManifestField("hostPath", .asWritten, "", .fields(all("path", "type"))),
+                .fields(makeFields("medium", "sizeLimit"))),
+            ManifestField("hostPath", .asWritten, "", .fields(makeFields("path", "type"))),
             ManifestField(
                 "persistentVolumeClaim", .asWritten,
                 "a volume that mesh manages, initialized from the image's files at the mount path",
-                .fields(all("claimName", "readOnly"))),
-            ManifestField("configMap", .asWritten, "read-only files", .fields(all("name") + chosen)),
+                .fields(makeFields("claimName", "readOnly"))),
+            ManifestField("configMap", .asWritten, "read-only files", .fields(makeFields("name") + chosen)),
             ManifestField(
-                "secret", .asWritten, "read-only files", .fields(all("secretName") + chosen)),
-            ManifestField("projected", .asWritten, "", .fields(all("sources", "defaultMode"))),
-            ManifestField("downwardAPI", .asWritten, "", .fields(all("items", "defaultMode"))),
+                "secret", .asWritten, "read-only files", .fields(makeFields("secretName") + chosen)),
+            ManifestField("projected", .asWritten, "", .fields(makeFields("sources", "defaultMode"))),
+            ManifestField("downwardAPI", .asWritten, "", .fields(makeFields("items", "defaultMode"))),
             ManifestField("ephemeral", .otherwise("treated as an emptyDir")),
             ManifestField(
                 "image",
                 .refused("image mounts aren't supported", fix: "copy what you need into a volume")
             ),
         ]
-        + all(
+        + makeFields(
             "awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "csi", "fc", "flexVolume",
             "flocker",
             "gcePersistentDisk", "gitRepo", "glusterfs", "iscsi", "nfs", "photonPersistentDisk",
@@ -181,54 +181,55 @@ extension ManifestField {
     private static let rights: [ManifestField] =
         identity + [
             ManifestField("privileged") { (_, value) throws(FileNote) in
-                if try value.boolean("privileged") {
-                    throw value.note(
+                if try value.requireBoolean("privileged") {
+                    throw value.errorAtLocation(
                         "privileged mode isn't supported",
                         fix: "remove it, and list the required capabilities under capabilities")
                 }
             },
             ManifestField("allowPrivilegeEscalation", .withoutEffect(.kernel)),
             ManifestField("readOnlyRootFilesystem") { (pod, value) throws(FileNote) in
-                pod.configuration.image.isReadOnly = try value.boolean("readOnlyRootFilesystem")
+                pod.configuration.image.isReadOnly = try value.requireBoolean("readOnlyRootFilesystem")
             },
             ManifestField(
                 "capabilities", .asWritten, "",
                 .fields([
                     ManifestField("drop") { (pod, value) throws(FileNote) in
-                        try pod.configuration.readCapabilities(value, isTaken: true)
+                        try pod.configuration.readCapabilities(value, areDropped: true)
                     },
                     ManifestField("add") { (pod, value) throws(FileNote) in
-                        try pod.configuration.readCapabilities(value, isTaken: false)
+                        try pod.configuration.readCapabilities(value, areDropped: false)
                     },
                 ])),
             ManifestField("procMount", .withoutEffect(.kernel)),
         ]
 
     private static let source: [ManifestField] = [
-        ManifestField("configMapKeyRef", .asWritten, "", .fields(all("name", "key", "optional"))),
-        ManifestField("secretKeyRef", .asWritten, "", .fields(all("name", "key", "optional"))),
-        ManifestField("fieldRef", .asWritten, "", .fields(all("fieldPath", "apiVersion"))),
+        ManifestField("configMapKeyRef", .asWritten, "", .fields(makeFields("name", "key", "optional"))),
+        ManifestField("secretKeyRef", .asWritten, "", .fields(makeFields("name", "key", "optional"))),
+        ManifestField("fieldRef", .asWritten, "", .fields(makeFields("fieldPath", "apiVersion"))),
         ManifestField(
-            "resourceFieldRef", .asWritten, "", .fields(all("containerName", "resource", "divisor"))),
+            "resourceFieldRef", .asWritten, "", .fields(makeFields("containerName", "resource", "divisor"))),
     ]
 
     private static let probe: [ManifestField] =
         [
-            ManifestField("exec", .asWritten, "", .fields(all("command"))),
+            ManifestField("exec", .asWritten, "", .fields(makeFields("command"))),
             ManifestField(
                 "httpGet", .asWritten, "",
                 .fields(
-                    all("path", "port", "host") + [
+                    makeFields("path", "port", "host") + [
                         ManifestField(
                             "scheme", .asWritten, "with `HTTPS`, only checks that the port is open"),
                         ManifestField("httpHeaders", .otherwise("the request is sent without these headers")),
                     ])),
-            ManifestField("tcpSocket", .asWritten, "", .fields(all("port", "host"))),
+            ManifestField("tcpSocket", .asWritten, "", .fields(makeFields("port", "host"))),
             ManifestField(
-                "grpc", .otherwise("only checks that the port is open"), "", .fields(all("port", "service"))),
+                "grpc", .otherwise("only checks that the port is open"), "",
+                .fields(makeFields("port", "service"))),
             ManifestField("successThreshold", .otherwise("one success is enough")),
             ManifestField("terminationGracePeriodSeconds", .otherwise("the Pod's value applies")),
-        ] + all("periodSeconds", "timeoutSeconds", "failureThreshold", "initialDelaySeconds")
+        ] + makeFields("periodSeconds", "timeoutSeconds", "failureThreshold", "initialDelaySeconds")
 
     static let container: [ManifestField] =
         [
@@ -255,32 +256,35 @@ extension ManifestField {
                 "ports", .asWritten,
                 "`hostPort` is published; each instance is reachable only on its own host",
                 .fields(
-                    all("containerPort", "name", "protocol", "hostPort", "hostIP"))
+                    makeFields("containerPort", "name", "protocol", "hostPort", "hostIP"))
             ) { (pod, value) throws(FileNote) in try pod.readPorts(value) },
             ManifestField(
                 "envFrom", .asWritten, "",
                 .fields([
                     ManifestField("prefix"),
-                    ManifestField("configMapRef", .asWritten, "", .fields(all("name", "optional"))),
-                    ManifestField("secretRef", .asWritten, "", .fields(all("name", "optional"))),
+                    ManifestField("configMapRef", .asWritten, "", .fields(makeFields("name", "optional"))),
+                    ManifestField("secretRef", .asWritten, "", .fields(makeFields("name", "optional"))),
                 ])
             ) { (pod, value) throws(FileNote) in try pod.readEnvFrom(value) },
             ManifestField(
                 "env", .asWritten, "`$(NAME)` expands to the value of an earlier variable",
-                .fields(all("name", "value") + [ManifestField("valueFrom", .asWritten, "", .fields(source))])
-            ) { (pod, value) throws(FileNote) in try pod.readVariables(value) },
+                .fields(
+                    makeFields("name", "value") + [
+                        ManifestField("valueFrom", .asWritten, "", .fields(source))
+                    ])
+            ) { (pod, value) throws(FileNote) in try pod.readEnvironmentVariables(value) },
             ManifestField("command", .asWritten, "overrides the image's entrypoint") {
                 (pod, value) throws(FileNote) in
                 try pod.readCommand(value)
             },
             ManifestField("args") { (pod, value) throws(FileNote) in try pod.readArguments(value) },
             ManifestField("workingDir") { (pod, value) throws(FileNote) in
-                pod.configuration.image.directory = try value.string("workingDir")
+                pod.configuration.image.directory = try value.requireString("workingDir")
             },
             ManifestField(
                 "volumeMounts", .asWritten, "",
                 .fields(
-                    all("name", "mountPath", "readOnly", "subPath", "subPathExpr")
+                    makeFields("name", "mountPath", "readOnly", "subPath", "subPathExpr")
                         + [
                             ManifestField(
                                 "mountPropagation", .asWritten,
@@ -288,7 +292,7 @@ extension ManifestField {
                                     + "none propagate back to the host"
                             )
                         ]
-                        + all("recursiveReadOnly", fate: .withoutEffect(.mounts)))
+                        + makeFields("recursiveReadOnly", fate: .withoutEffect(.mounts)))
             ) { (pod, value) throws(FileNote) in try pod.readMounts(value) },
             ManifestField(
                 "livenessProbe", .asWritten,
@@ -316,7 +320,7 @@ extension ManifestField {
                             "postStart hooks aren't supported",
                             fix: "run it before the program, with sh -c in command")),
                     ManifestField("stopSignal") { (pod, value) throws(FileNote) in
-                        let text = try value.string("stopSignal")
+                        let text = try value.requireString("stopSignal")
                         pod.configuration.image.stopSignal = try value.withSourceLocation {
                             () throws(ConfigurationError) in
                             try ConfigurationGrammar.parseStopSignal(text)
@@ -332,6 +336,6 @@ extension ManifestField {
             ManifestField(
                 "volumeDevices",
                 .refused("host devices aren't supported in manifests", fix: "use volumeMounts")),
-        ] + all("stdin", "stdinOnce", "tty", fate: .withoutEffect(.terminals))
-        + all("terminationMessagePath", "terminationMessagePolicy", fate: .withoutEffect(.notes))
+        ] + makeFields("stdin", "stdinOnce", "tty", fate: .withoutEffect(.terminals))
+        + makeFields("terminationMessagePath", "terminationMessagePolicy", fate: .withoutEffect(.notes))
 }

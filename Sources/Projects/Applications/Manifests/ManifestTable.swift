@@ -18,13 +18,14 @@ extension ManifestKind {
         case .service: ManifestField.objectFields(ManifestField.service)
         case .ingress: ManifestField.objectFields(ManifestField.ingress)
         case .configMap:
-            ManifestField.objectFields(nil) + ManifestField.all("data", "binaryData", "immutable")
+            ManifestField.objectFields(nil) + ManifestField.makeFields("data", "binaryData", "immutable")
         case .secret:
-            ManifestField.objectFields(nil) + ManifestField.all("data", "stringData", "immutable", "type")
+            ManifestField.objectFields(nil)
+                + ManifestField.makeFields("data", "stringData", "immutable", "type")
         case .persistentVolumeClaim: ManifestField.objectFields(ManifestField.claim)
         case .serviceAccount:
             ManifestField.objectFields(nil)
-                + ManifestField.all(
+                + ManifestField.makeFields(
                     "secrets", "imagePullSecrets", "automountServiceAccountToken",
                     fate: .withoutEffect(.notes))
         case .namespace: ManifestField.objectFields([ManifestField("finalizers", .withoutEffect(.notes))])
@@ -63,7 +64,7 @@ extension ManifestField {
             ManifestField("labels", .asWritten, "matched by selectors"),
             ManifestField("annotations", .withoutEffect(.notes)),
         ]
-        + all(
+        + makeFields(
             "creationTimestamp", "deletionGracePeriodSeconds", "deletionTimestamp", "finalizers",
             "generateName",
             "generation", "managedFields", "ownerReferences", "resourceVersion", "selfLink", "uid",
@@ -81,12 +82,12 @@ extension ManifestField {
     // MARK: Workloads
 
     private static let replicas = ManifestField("replicas") { (pod, value) throws(FileNote) in
-        try pod.readCount(value)
+        try pod.readReplicaCount(value)
     }
     private static let selector = ManifestField("selector") { (pod, value) throws(FileNote) in
         try pod.checkSelector(value)
     }
-    private static let changes = all(
+    private static let changes = makeFields(
         "minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds", "rollbackTo",
         fate: .withoutEffect(.updates))
 
@@ -115,13 +116,13 @@ extension ManifestField {
             ManifestField(
                 "volumeClaimTemplates", .asWritten, "a volume for each instance: `data-web-0`",
                 .fields(
-                    all("apiVersion", "kind") + [
+                    makeFields("apiVersion", "kind") + [
                         ManifestField("metadata", .asWritten, "", .fields(metadata)),
                         ManifestField("spec", .asWritten, "", .fields(claim)),
                         ManifestField("status", .withoutEffect(.notes)),
                     ])
-            ) { (pod, value) throws(FileNote) in try pod.readClaims(value) },
-            ManifestField("ordinals", .asWritten, "", .fields(all("start"))),
+            ) { (pod, value) throws(FileNote) in try pod.readVolumeClaimTemplates(value) },
+            ManifestField("ordinals", .asWritten, "", .fields(makeFields("start"))),
             ManifestField("updateStrategy", .withoutEffect(.updates)),
             ManifestField(
                 "persistentVolumeClaimRetentionPolicy", .otherwise("volumes stay until mesh volume remove")),
@@ -138,7 +139,7 @@ extension ManifestField {
                 "backoffLimit", .asWritten,
                 "per instance, with a backoff that doubles from 0.8 s; unlimited by default"
             ) {
-                (pod, value) throws(FileNote) in try pod.readRetries(value)
+                (pod, value) throws(FileNote) in try pod.readBackoffLimit(value)
             },
             ManifestField(
                 "completionMode", .asWritten,
@@ -149,8 +150,9 @@ extension ManifestField {
             ManifestField(
                 "ttlSecondsAfterFinished", .otherwise("the exit status and output remain until mesh rm")),
         ]
-        + all("selector", "manualSelector", "podReplacementPolicy", "managedBy", fate: .withoutEffect(.notes))
-        + all(
+        + makeFields(
+            "selector", "manualSelector", "podReplacementPolicy", "managedBy", fate: .withoutEffect(.notes))
+        + makeFields(
             "backoffLimitPerIndex", "maxFailedIndexes", "podFailurePolicy", "successPolicy",
             fate: .otherwise("each program is retried until it succeeds or reaches backoffLimit"))
 
@@ -163,7 +165,7 @@ extension ManifestField {
             },
             ManifestField("timeZone", .asWritten, "defaults to the host's time zone") {
                 (pod, value) throws(FileNote) in
-                let text = try value.string("timeZone")
+                let text = try value.requireString("timeZone")
                 pod.configuration.schedule.zone = try value.withSourceLocation {
                     () throws(ConfigurationError) in
                     try ConfigurationGrammar.validateTimeZoneName(text)
@@ -174,7 +176,7 @@ extension ManifestField {
                 "a run that was missed while the host was down starts late"
             ) { (pod, value) throws(FileNote) in
                 let duration = MonotonicTime.Duration.seconds(
-                    UInt64(try value.integer("startingDeadlineSeconds")))
+                    UInt64(try value.requireNonNegativeInteger("startingDeadlineSeconds")))
                 pod.configuration.schedule.lateness = min(duration, Limits.healthDurationMaximum)
             },
             ManifestField("concurrencyPolicy") { (pod, value) throws(FileNote) in
@@ -188,7 +190,7 @@ extension ManifestField {
                 ])),
             ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
         ]
-        + all(
+        + makeFields(
             "successfulJobsHistoryLimit", "failedJobsHistoryLimit",
             fate: .otherwise("the last exit status is retained, and output until the log is rotated out"))
 
@@ -205,7 +207,7 @@ extension ManifestField {
             ManifestField(
                 "ports", .asWritten, "",
                 .fields(
-                    all("name", "port", "targetPort", "nodePort", "protocol") + [
+                    makeFields("name", "port", "targetPort", "nodePort", "protocol") + [
                         ManifestField("appProtocol", .withoutEffect(.networks))
                     ])),
             ManifestField(
@@ -222,7 +224,7 @@ extension ManifestField {
                 "sessionAffinityConfig", .otherwise("each connection may go to a different instance")),
             ManifestField("externalIPs", .otherwise("published ports are open on all addresses of the host")),
         ]
-        + all(
+        + makeFields(
             "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy", "externalTrafficPolicy",
             "allocateLoadBalancerNodePorts", "healthCheckNodePort", "loadBalancerClass", "loadBalancerIP",
             "trafficDistribution", fate: .withoutEffect(.networks))
@@ -236,18 +238,18 @@ extension ManifestField {
             "uses the certificate in its Secret; without a Secret, mesh obtains a certificate"),
     ]
 
-    private static let choice = all("matchLabels", "matchExpressions")
+    private static let choice = makeFields("matchLabels", "matchExpressions")
 
     private static let peer: [ManifestField] = [
         ManifestField("podSelector", .asWritten, "", .fields(choice)),
         ManifestField("namespaceSelector", .asWritten, "", .fields(choice)),
         ManifestField(
             "ipBlock", .asWritten, "matches only addresses outside the mesh, never workloads",
-            .fields(all("cidr", "except"))),
+            .fields(makeFields("cidr", "except"))),
     ]
 
     private static let openPorts = ManifestField(
-        "ports", .asWritten, "", .fields(all("port", "endPort", "protocol")))
+        "ports", .asWritten, "", .fields(makeFields("port", "endPort", "protocol")))
 
     static let networkPolicy: [ManifestField] = [
         ManifestField(
@@ -270,7 +272,7 @@ extension ManifestField {
             ManifestField(
                 "accessModes", .otherwise("the volume is on one host, and all its users run there")),
         ]
-        + all(
+        + makeFields(
             "storageClassName", "volumeName", "volumeMode", "selector", "dataSource", "dataSourceRef",
             "volumeAttributesClassName", fate: .withoutEffect(.notes))
 }

@@ -7,12 +7,12 @@ import Workloads
 extension NetworkPolicies {
     static func parsePolicy(_ object: ManifestObject) throws(FileNote) -> Policy {
         let spec = object.spec
-        let types = try spec?["policyTypes"]?.strings("policyTypes")
+        let types = try spec?["policyTypes"]?.requireStrings("policyTypes")
         for type in types ?? [] where type != "Ingress" && type != "Egress" {
-            throw (spec?["policyTypes"] ?? object.value).note(
+            throw (spec?["policyTypes"] ?? object.value).errorAtLocation(
                 "unknown policyType \(type)", fix: "use Ingress or Egress")
         }
-        func rules(_ key: String, _ peers: String, _ isMeant: Bool) throws(FileNote) -> [Rule]? {
+        func parseRules(_ key: String, _ peers: String, _ isMeant: Bool) throws(FileNote) -> [Rule]? {
             guard isMeant else { return nil }
             var found: [Rule] = []
             for item in spec?[key]?.items ?? [] {
@@ -27,8 +27,8 @@ extension NetworkPolicies {
         if let selector = spec?["podSelector"] { subject = try LabelSelector(selector) }
         return Policy(
             namespace: object.namespace, subject: subject,
-            ingress: try rules("ingress", "from", types?.contains("Ingress") ?? true),
-            egress: try rules(
+            ingress: try parseRules("ingress", "from", types?.contains("Ingress") ?? true),
+            egress: try parseRules(
                 "egress", "to", types?.contains("Egress") ?? (spec?["egress"]?.items.isEmpty == false)))
     }
 
@@ -59,7 +59,8 @@ extension NetworkPolicies {
         let namespaces = value["namespaceSelector"]
         let pods = value["podSelector"]
         guard namespaces != nil || pods != nil else {
-            throw value.note("a peer is empty", fix: "add podSelector, namespaceSelector or ipBlock")
+            throw value.errorAtLocation(
+                "a peer is empty", fix: "add podSelector, namespaceSelector or ipBlock")
         }
         return .pods(
             namespaces: try namespaces.map { (value) throws(FileNote) in try LabelSelector(value) },
@@ -69,24 +70,26 @@ extension NetworkPolicies {
     private static func parseNetwork(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote)
         -> IPNetwork
     {
-        guard let value else { throw location.note("an ipBlock has no cidr", fix: "add cidr: 192.0.2.0/24") }
-        let text = try value.string("cidr")
+        guard let value else {
+            throw location.errorAtLocation("an ipBlock has no cidr", fix: "add cidr: 192.0.2.0/24")
+        }
+        let text = try value.requireString("cidr")
         return try value.withSourceLocation { () throws(ConfigurationError) in try IPNetwork(parsing: text) }
     }
 
-    private static func parsePort(_ value: ComposeValue) throws(FileNote) -> OpenPort {
-        var port = OpenPort(protocol: .tcp, range: nil, name: nil)
-        if let word = value["protocol"] { port.protocol = try word.flowProtocol() }
+    private static func parsePort(_ value: ComposeValue) throws(FileNote) -> PolicyPort {
+        var port = PolicyPort(protocol: .tcp, range: nil, name: nil)
+        if let word = value["protocol"] { port.protocol = try word.requireProtocol() }
         guard let first = value["port"], !first.isNull else { return port }
-        let text = try first.string("port")
+        let text = try first.requireString("port")
         guard text.utf8.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }) else {
             port.name = text
             return port
         }
-        let number = try first.port("port")
-        let last = try value["endPort"]?.port("endPort") ?? number
+        let number = try first.requirePort("port")
+        let last = try value["endPort"]?.requirePort("endPort") ?? number
         guard last >= number else {
-            throw value.note(
+            throw value.errorAtLocation(
                 "invalid port range \(number) to \(last)", fix: "set endPort to at least port")
         }
         port.range = number...last

@@ -14,10 +14,10 @@ import Primitives
 import Workloads
 
 /// A workload's name, labels and ports, against which network policies are evaluated.
-struct PolicyMember {
+struct NetworkPolicySubject {
     var name: WorkloadName
     var labels: [String: String]
-    var ports: [PodReader.Port]
+    var ports: [PodReader.ContainerPort]
     /// Maps each Service port that has a different target to the program's own port.
     var targets: [ServicePort: UInt16] = [:]
 
@@ -36,13 +36,13 @@ struct NetworkPolicies {
         case addresses([IPNetwork])
     }
 
-    struct OpenPort {
+    struct PolicyPort {
         var `protocol`: FlowProtocol
         /// The port range, or nil if the entry covers all ports or refers to a port by name.
         var range: ClosedRange<UInt16>?
         var name: String?
 
-        func covers(_ port: ServicePort, of member: PolicyMember) -> Bool {
+        func covers(_ port: ServicePort, of member: NetworkPolicySubject) -> Bool {
             guard port.protocol == `protocol` else { return false }
             if let name { return member.ports.contains { $0.name == name && $0.port == port } }
             return range?.contains(port.port) ?? true
@@ -53,7 +53,7 @@ struct NetworkPolicies {
         /// The allowed peers. Empty means all peers.
         var peers: [Peer]
         /// The allowed ports. Empty means all ports.
-        var ports: [OpenPort]
+        var ports: [PolicyPort]
     }
 
     struct Policy {
@@ -63,7 +63,7 @@ struct NetworkPolicies {
         var ingress: [Rule]?
         var egress: [Rule]?
 
-        func selects(_ member: PolicyMember) -> Bool {
+        func selects(_ member: NetworkPolicySubject) -> Bool {
             namespace == member.name.namespace && subject.matches(member.labels)
         }
     }
@@ -78,7 +78,7 @@ struct NetworkPolicies {
 
     init(_ objects: ManifestObjects) throws(FileNote) {
         labels = objects.labels(ofNamespace:)
-        for object in objects.all(.networkPolicy) {
+        for object in objects.objects(ofKind: .networkPolicy) {
             let policy: Policy = try NetworkPolicies.parsePolicy(object)
             policies.append(policy)
             if policy.egress != nil { findings += NetworkPolicies.ipv6Findings(in: object) }
@@ -88,8 +88,8 @@ struct NetworkPolicies {
     // MARK: Callers
 
     /// Returns the callers that `member` accepts, and the ports that it serves. The ports are `[.any]` if no policy limits them.
-    func accepts(
-        _ member: PolicyMember, among others: [PolicyMember]
+    func inboundRules(
+        for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
     ) -> (accepts: [WorkloadConfiguration.AcceptRule], serves: [ServicePort]) {
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.ingress.map { (policy, $0) }
@@ -99,10 +99,10 @@ struct NetworkPolicies {
         var found: [(from: IdentityPattern, ports: PortNumbers)] = []
         var served: Set<ServicePort>? = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
-            let open = NetworkPolicies.dialablePorts(at: member, by: rule.ports)
+            let open = NetworkPolicies.dialablePorts(at: member, allowedBy: rule.ports)
             guard open?.isEmpty != true else { continue }
             served = open.flatMap { open in served?.union(open) }
-            for from in callers(rule, policy, others) {
+            for from in allowedCallers(rule, policy, others) {
                 let numbers = open.map { Set($0.map(\.port)) }
                 if let index = found.firstIndex(where: { $0.from == from }) {
                     found[index].ports = found[index].ports.flatMap { old in numbers.map(old.union) }
@@ -119,7 +119,9 @@ struct NetworkPolicies {
         )
     }
 
-    private func callers(_ rule: Rule, _ policy: Policy, _ others: [PolicyMember]) -> [IdentityPattern] {
+    private func allowedCallers(_ rule: Rule, _ policy: Policy, _ others: [NetworkPolicySubject])
+        -> [IdentityPattern]
+    {
         if rule.peers.isEmpty { return [IdentityPattern(namespace: .any, name: .any)] }
         var found: [IdentityPattern] = []
         for case .pods(let namespaces, let pods) in rule.peers {
@@ -138,7 +140,8 @@ struct NetworkPolicies {
     }
 
     private func isSelected(
-        _ member: PolicyMember, by namespaces: LabelSelector?, _ pods: LabelSelector?, _ policy: Policy
+        _ member: NetworkPolicySubject, by namespaces: LabelSelector?, _ pods: LabelSelector?,
+        _ policy: Policy
     ) -> Bool {
         let isThere =
             namespaces.map { $0.matches(labels(member.name.namespace)) }
@@ -149,8 +152,8 @@ struct NetworkPolicies {
     // MARK: Callees
 
     /// Returns the workloads and ports that `member` may call, and its egress rules for destinations outside the mesh.
-    func calls(
-        _ member: PolicyMember, among others: [PolicyMember]
+    func outboundRules(
+        for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
     ) -> (calls: [WorkloadConfiguration.CallRule], egress: [WorkloadConfiguration.Egress]) {
         let callees = others.filter { !$0.dialablePorts.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
@@ -166,7 +169,7 @@ struct NetworkPolicies {
         var ways: [WorkloadConfiguration.Egress] = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
             for callee in callees where ruleAllows(callee, rule, policy) {
-                let open = NetworkPolicies.dialablePorts(at: callee, by: rule.ports).map {
+                let open = NetworkPolicies.dialablePorts(at: callee, allowedBy: rule.ports).map {
                     Set($0.map(\.port))
                 }
                 guard let old = numbers[callee.name] else {
@@ -189,7 +192,7 @@ struct NetworkPolicies {
         return (calls, ways.filter { seen.insert($0).inserted })
     }
 
-    private func ruleAllows(_ callee: PolicyMember, _ rule: Rule, _ policy: Policy) -> Bool {
+    private func ruleAllows(_ callee: NetworkPolicySubject, _ rule: Rule, _ policy: Policy) -> Bool {
         rule.peers.isEmpty
             || rule.peers.contains { peer in
                 if case .pods(let namespaces, let pods) = peer {
@@ -201,7 +204,7 @@ struct NetworkPolicies {
     }
 
     /// Builds the `egress` rules for `locations` and `ports`. Skips named ports, and destinations that an `egress` rule can't express.
-    private static func egressRules(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration
+    private static func egressRules(_ locations: [String], _ ports: [PolicyPort]) -> [WorkloadConfiguration
         .Egress]
     {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
@@ -216,7 +219,7 @@ struct NetworkPolicies {
     // MARK: Clients outside the mesh
 
     /// Returns the client networks that a published port accepts: nil for all clients, and empty for none.
-    func allowedClients(of member: PolicyMember, at port: ServicePort) -> [IPNetwork]? {
+    func allowedClients(of member: NetworkPolicySubject, at port: ServicePort) -> [IPNetwork]? {
         let rules = policies.filter { $0.selects(member) }.compactMap(\.ingress)
         guard !rules.isEmpty else { return nil }
         var networks: [IPNetwork] = []
@@ -231,7 +234,9 @@ struct NetworkPolicies {
     // MARK: Ports
 
     /// Returns the ports that callers dial to reach the ports that a rule allows, or nil for all ports.
-    static func dialablePorts(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
+    static func dialablePorts(at member: NetworkPolicySubject, allowedBy open: [PolicyPort]) -> Set<
+        ServicePort
+    >? {
         guard !open.isEmpty else { return nil }
         var found = member.dialablePorts
         // Include undeclared ports, because the program may listen on them anyway. Skip a number that is declared for another protocol.

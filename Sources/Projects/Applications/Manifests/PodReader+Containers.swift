@@ -8,13 +8,14 @@ extension PodReader {
     mutating func readContainers(_ value: ComposeValue) throws(FileNote) {
         let containers = value.items
         guard !containers.isEmpty else {
-            throw value.note("the Pod has no containers", fix: "add containers: [{name: …, image: …}]")
+            throw value.errorAtLocation(
+                "the Pod has no containers", fix: "add containers: [{name: …, image: …}]")
         }
         guard containers.count > 1 || !firstPrograms.isEmpty else {
-            return read(containers[0], by: ManifestField.container, at: location.key)
+            return readFields(of: containers[0], allowedFields: ManifestField.container, at: location.key)
         }
         for item in containers {
-            var program = try program(item)
+            var program = try readContainerAsProgram(item)
             program.needs = initDependencies
             // Don't restart a Job's containers individually unless its policy is `OnFailure`, because a failed Job is retried as
             // a whole.
@@ -28,7 +29,7 @@ extension PodReader {
     /// keep running.
     mutating func readInitContainers(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            var program = try program(item)
+            var program = try readContainerAsProgram(item)
             program.needs = initDependencies
             program.isHelper = item["restartPolicy"]?.text == "Always"
             program.restart = program.isHelper ? .always : restartPolicy == "Never" ? .never : .onFailure
@@ -47,22 +48,22 @@ extension PodReader {
         } ?? []
     }
 
-    private mutating func program(_ item: ComposeValue) throws(FileNote) -> WorkloadProgram {
+    private mutating func readContainerAsProgram(_ item: ComposeValue) throws(FileNote) -> WorkloadProgram {
         let count = programs.count + firstPrograms.count
-        let given = try item["name"]?.string("name") ?? "program-\(count)"
+        let given = try item["name"]?.requireString("name") ?? "program-\(count)"
         let name = try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.validateProgramName(ProgramName.sanitized(given))
         }
         var reader = self
         reader.findings = []
-        reader.probes = Probes()
+        reader.probes = ContainerProbes()
         reader.resources = nil
         reader.configuration.image = ImageSettings()
         reader.configuration.command = []
         reader.configuration.placement.reserve = PlacementSettings.ResourceRequest()
         reader.configuration.limits = ResourceLimits()
-        reader.read(item, by: ManifestField.container, at: "\(location.key).\(given)")
-        reader.probes.expand(reader.variables)
+        reader.readFields(of: item, allowedFields: ManifestField.container, at: "\(location.key).\(given)")
+        reader.probes.expandVariables(reader.variables)
         reader.finishContainer()
         mergeContainerResults(reader)
         var program = WorkloadProgram(name: name, command: reader.configuration.command)

@@ -19,7 +19,7 @@ enum PodVolume: Hashable {
 }
 
 /// A file whose content is in a manifest, to be written to a volume.
-package struct ManifestFile: Hashable, Sendable {
+package struct ManifestVolumeFile: Hashable, Sendable {
     package let namespace: String
     /// The volume's name, followed by the file's path if the volume is a directory: `configmap-settings.1f3a/web.conf`.
     package let path: String
@@ -36,58 +36,59 @@ extension PodReader {
     // MARK: ConfigMaps and Secrets
 
     /// Returns the data of the referenced ConfigMap or Secret, or nil if the object is optional and missing.
-    func data(
+    func referencedData(
         _ kind: ManifestKind, _ reference: ComposeValue
     ) throws(FileNote) -> [(key: String, bytes: [UInt8])]? {
         let name = (reference["name"] ?? reference["secretName"])?.text ?? ""
-        guard let source = objects.find(kind, name, in: namespace) else {
-            if try reference["optional"]?.boolean("optional") == true { return nil }
+        guard let source = objects.object(kind, name, in: namespace) else {
+            if try reference["optional"]?.requireBoolean("optional") == true { return nil }
             let near = SpellingSuggestion.closestMatch(
-                to: name, in: objects.all(kind, in: namespace).map(\.name))
+                to: name, in: objects.objects(ofKind: kind, in: namespace).map(\.name))
             let made = kind == .secret ? "secret generic" : "configmap"
-            throw reference.note(
+            throw reference.errorAtLocation(
                 "\(kind.rawValue)/\(name) isn't defined in these files",
                 fix: near.map { "did you mean \($0)?" }
                     ?? "apply its file too, or generate it with "
                     + "kubectl create \(made) \(name) … --dry-run=client -o yaml"
             )
         }
-        return try ManifestData.read(source)
+        return try ConfigMapAndSecretData.read(source)
     }
 
     // MARK: Volumes
 
     mutating func readVolumes(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            guard let name = try item["name"]?.string("name"), !name.isEmpty else {
-                throw item.note("a volume has no name", fix: "add name: …")
+            guard let name = try item["name"]?.requireString("name"), !name.isEmpty else {
+                throw item.errorAtLocation("a volume has no name", fix: "add name: …")
             }
             volumes[name] = PodVolume.none
-            do throws(FileNote) { volumes[name] = try volume(item, name) } catch {
+            do throws(FileNote) { volumes[name] = try parseVolume(item, name) } catch {
                 addFinding(.refused(error.error.what, fix: error.error.fix), line: error.line)
             }
         }
     }
 
-    private mutating func volume(_ item: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
-        if let order = item["emptyDir"] { return try emptyDirectory(order, name) }
+    private mutating func parseVolume(_ item: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
+        if let order = item["emptyDir"] { return try parseEmptyDirVolume(order, name) }
         if let directory = item["hostPath"] {
-            let path = try directory["path"]?.string("path") ?? ""
+            let path = try directory["path"]?.requireString("path") ?? ""
             guard path.hasPrefix("/"), !path.contains(":"), !path.contains(",") else {
-                throw directory.note("\"\(path)\" is not a valid host path", fix: "write path: /DIR")
+                throw directory.errorAtLocation(
+                    "\"\(path)\" is not a valid host path", fix: "write path: /DIR")
             }
             if ["docker.sock", "podman.sock", "containerd.sock", "crio.sock"].contains(where: {
                 path.hasSuffix("/" + $0)
             }) {
-                throw directory.note(
+                throw directory.errorAtLocation(
                     "there is no container engine to connect to",
                     fix: "remove the volume, and use mesh ps and mesh logs for status")
             }
             return .host(path: path, isMade: directory["type"]?.text?.hasSuffix("OrCreate") == true)
         }
         if let claim = item["persistentVolumeClaim"] {
-            let claimed = try claim["claimName"]?.string("claimName") ?? name
-            if objects.find(.persistentVolumeClaim, claimed, in: namespace) == nil {
+            let claimed = try claim["claimName"]?.requireString("claimName") ?? name
+            if objects.object(.persistentVolumeClaim, claimed, in: namespace) == nil {
                 addFinding(
                     .otherwise(
                         "the claim \(claimed) isn't defined in these files, and starts as an empty volume"),
@@ -97,10 +98,10 @@ extension PodReader {
         }
         if item["ephemeral"] != nil { return .shared(scratchVolumeName(name), 0) }
         if let map = item["configMap"] {
-            return try files([(.configMap, map)], "configmap-\(map["name"]?.text ?? name)")
+            return try makeFilesVolume([(.configMap, map)], "configmap-\(map["name"]?.text ?? name)")
         }
         if let secret = item["secret"] {
-            return try files([(.secret, secret)], "secret-\(secret["secretName"]?.text ?? name)")
+            return try makeFilesVolume([(.secret, secret)], "secret-\(secret["secretName"]?.text ?? name)")
         }
         if let own = item["downwardAPI"] {
             return .files(try downwardAPIFiles(own), name: "pod-\(podName)-\(name)")
@@ -129,7 +130,8 @@ extension PodReader {
         return (isOnce ? Volume.ScratchLifetime.ofLaunch : .ofInstance).rawValue + name
     }
 
-    private mutating func emptyDirectory(_ order: ComposeValue, _ name: String) throws(FileNote) -> PodVolume
+    private mutating func parseEmptyDirVolume(_ order: ComposeValue, _ name: String) throws(FileNote)
+        -> PodVolume
     {
         let spec = object.pod?["spec"]
         let containers = (spec?["containers"]?.items ?? []) + (spec?["initContainers"]?.items ?? [])
@@ -137,7 +139,8 @@ extension PodReader {
             container["volumeMounts"]?.items.contains { $0["name"]?.text == name } == true
         }
         let size =
-            try order["sizeLimit"].map { (value) throws(FileNote) in try value.memory("sizeLimit") } ?? 0
+            try order["sizeLimit"].map { (value) throws(FileNote) in try value.requireMemoryBytes("sizeLimit")
+            } ?? 0
         let bytes = size > 0 && size < 0x1p60 ? UInt64(size) : 0
         guard order["medium"]?.text == "Memory" else {
             if bytes > 0 { addFinding(.otherwise("\(name) may grow beyond its sizeLimit"), line: order.line) }
@@ -150,7 +153,7 @@ extension PodReader {
         return .memory(bytes)
     }
 
-    private mutating func files(
+    private mutating func makeFilesVolume(
         _ sources: [(ManifestKind, ComposeValue)], _ name: String
     ) throws(FileNote) -> PodVolume {
         var files: [PodFile] = []
@@ -163,19 +166,21 @@ extension PodReader {
     /// Returns a file for each key of a ConfigMap or Secret, or only for the keys listed in `items`.
     private func selectedFiles(_ kind: ManifestKind, _ reference: ComposeValue) throws(FileNote) -> [PodFile]
     {
-        guard let data = try data(kind, reference) else { return [] }
+        guard let data = try referencedData(kind, reference) else { return [] }
         guard let items = reference["items"] else {
             return data.map { PodFile(path: $0.key, bytes: $0.bytes) }
         }
         var files: [PodFile] = []
         for item in items.items {
-            let key = try item["key"]?.string("key") ?? ""
+            let key = try item["key"]?.requireString("key") ?? ""
             guard let entry = data.first(where: { $0.key == key }) else {
-                throw item.note(
+                throw item.errorAtLocation(
                     "there is no key \(key) to mount",
                     fix: "use one of \(data.map(\.key).joined(separator: ", "))")
             }
-            files.append(PodFile(path: try PodReader.relativePath(item["path"], or: key), bytes: entry.bytes))
+            files.append(
+                PodFile(path: try PodReader.parseRelativePath(item["path"], default: key), bytes: entry.bytes)
+            )
         }
         return files
     }
@@ -184,19 +189,19 @@ extension PodReader {
     private mutating func downwardAPIFiles(_ source: ComposeValue) throws(FileNote) -> [PodFile] {
         var files: [PodFile] = []
         for item in source["items"]?.items ?? [] {
-            let path = try PodReader.relativePath(item["path"], or: "")
+            let path = try PodReader.parseRelativePath(item["path"], default: "")
             let text: String
             if let resource = item["resourceFieldRef"] {
-                text = try self.text(ofResource: resource)
+                text = try self.downwardAPIValue(ofResource: resource)
             } else {
-                let field = try item["fieldRef"]?["fieldPath"]?.string("fieldPath") ?? ""
+                let field = try item["fieldRef"]?["fieldPath"]?.requireString("fieldPath") ?? ""
                 if let section = ["metadata.labels": "labels", "metadata.annotations": "annotations"][field] {
                     let entries = ManifestObject.stringDictionary(object.pod?["metadata"]?[section]).sorted {
                         $0.key < $1.key
                     }
                     text = entries.map { "\($0.key)=\"\($0.value)\"\n" }.joined()
                 } else {
-                    text = try self.text(ofField: field, item)
+                    text = try self.downwardAPIValue(ofField: field, item)
                 }
             }
             files.append(PodFile(path: path, bytes: Array(text.utf8)))
@@ -205,23 +210,25 @@ extension PodReader {
     }
 
     /// Parses a relative path within a volume, and rejects any path that could escape the volume.
-    private static func relativePath(_ value: ComposeValue?, or usual: String) throws(FileNote) -> String {
-        let text = try value?.string("path") ?? usual
+    private static func parseRelativePath(_ value: ComposeValue?, default usual: String) throws(FileNote)
+        -> String
+    {
+        let text = try value?.requireString("path") ?? usual
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard let value,
             parts.contains(where: { $0.isEmpty || $0 == "." || $0 == ".." }) || text.contains(",")
                 || text.contains(":")
         else { return text }
-        throw value.note(
+        throw value.errorAtLocation(
             "\"\(text)\" is not a valid path in a volume", fix: "write DIR/FILE, without . and ..")
     }
 
     /// Reads a StatefulSet's `volumeClaimTemplates`. Each volume is named as in Kubernetes, such as `www-web-0`.
-    mutating func readClaims(_ value: ComposeValue) throws(FileNote) {
+    mutating func readVolumeClaimTemplates(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            let name = try item["metadata"]?["name"]?.string("name") ?? ""
+            let name = try item["metadata"]?["name"]?.requireString("name") ?? ""
             guard !name.isEmpty else {
-                throw item.note("a claim has no name", fix: "add metadata: {name: …}")
+                throw item.errorAtLocation("a claim has no name", fix: "add metadata: {name: …}")
             }
             volumes[name] = .kept("\(name)-\(podName)")
         }
@@ -231,24 +238,24 @@ extension PodReader {
 
     mutating func readMounts(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            let name = try item["name"]?.string("name") ?? ""
+            let name = try item["name"]?.requireString("name") ?? ""
             guard let volume = volumes[name] else {
                 let near = SpellingSuggestion.closestMatch(to: name, in: volumes.keys.sorted())
-                throw item.note(
+                throw item.errorAtLocation(
                     "the Pod has no volume \(name)",
                     fix: near.map { "did you mean \($0)?" } ?? "add it to volumes:")
             }
-            let path = try item["mountPath"]?.string("mountPath") ?? ""
+            let path = try item["mountPath"]?.requireString("mountPath") ?? ""
             let target = try item.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseMountTarget(path)
             }
             let part = try subPath(of: item)
-            let isReadOnly = try item["readOnly"]?.boolean("readOnly") ?? false
-            guard let source = try source(volume, part, item) else { continue }
+            let isReadOnly = try item["readOnly"]?.requireBoolean("readOnly") ?? false
+            guard let source = try mountSource(volume, part, item) else { continue }
             configuration.image.volumes.removeAll { $0.target == target }
             // Never mount a tmpfs read-only, because it would stay empty.
             let isMemory = if case .memory = source.0 { true } else { false }
-            let word: String = try item["mountPropagation"]?.string("mountPropagation") ?? ""
+            let word: String = try item["mountPropagation"]?.requireString("mountPropagation") ?? ""
             let propagation: MountPropagation = MountPropagation(word) ?? .none
             var mounted = Volume(
                 source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly),
@@ -260,7 +267,7 @@ extension PodReader {
             }
             if case .shared(let name, _) = volume {
                 // Containers that mount the same part of the volume share its files.
-                mounted.sharing = try self.volumeName(part.isEmpty ? name : "\(name)/\(part)", item)
+                mounted.sharing = try self.validatedVolumeName(part.isEmpty ? name : "\(name)/\(part)", item)
                 mounted.isReadOnly = isReadOnly
             }
             configuration.image.volumes.append(mounted)
@@ -269,26 +276,28 @@ extension PodReader {
 
     /// Returns the mount's `subPath` or expanded `subPathExpr`, or an empty string for the whole volume.
     private func subPath(of item: ComposeValue) throws(FileNote) -> String {
-        var text = try item["subPath"]?.string("subPath") ?? ""
+        var text = try item["subPath"]?.requireString("subPath") ?? ""
         if let expression = item["subPathExpr"] {
-            text = ManifestText.expand(try expression.string("subPathExpr"), variables)
+            text = ManifestStringParsing.expandVariables(
+                try expression.requireString("subPathExpr"), variables)
         }
-        return text.isEmpty ? "" : try PodReader.relativePath(item.with(.text(text, isPlain: false)), or: "")
+        return text.isEmpty
+            ? "" : try PodReader.parseRelativePath(item.withContent(.text(text, isPlain: false)), default: "")
     }
 
     /// Returns the source of a mount, or nil if the volume was rejected.
     ///
     /// - Parameter part: the mount's `subPath`, or empty for the whole volume.
-    private mutating func source(
+    private mutating func mountSource(
         _ volume: PodVolume, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> (Volume.Source, isReadOnly: Bool)? {
         switch volume {
         case .none: return nil
         case .memory(let size), .shared(_, let size): return (.memory(size), false)
         case .kept(let name):
-            guard !part.isEmpty else { return (.named(try self.volumeName(name, item)), false) }
+            guard !part.isEmpty else { return (.named(try self.validatedVolumeName(name, item)), false) }
             addFinding(.otherwise("\(part) is a separate volume"))
-            return (.named(try self.volumeName("\(name).\(part)", item)), false)
+            return (.named(try self.validatedVolumeName("\(name).\(part)", item)), false)
         case .host(let path, let isMade):
             let whole = part.isEmpty ? path : "\(path)/\(part)"
             workload.hostPaths.append(
@@ -303,33 +312,33 @@ extension PodReader {
         _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> Volume.Source {
         if let file = files.first(where: { $0.path == part }) {
-            let volume = try self.volumeName("\(name).\(part)", item)
-            add(volume, file.bytes)
+            let volume = try self.validatedVolumeName("\(name).\(part)", item)
+            addVolumeFile(volume, file.bytes)
             return .named(volume)
         }
         let own = part.isEmpty ? files : files.filter { $0.path.hasPrefix(part + "/") }
         guard !own.isEmpty else {
             if part.isEmpty { return .memory(0) }
-            throw item.note(
+            throw item.errorAtLocation(
                 "the volume has no file \(part)",
                 fix: "use one of \(files.map(\.path).joined(separator: ", "))")
         }
         // Derive the volume's name from its file paths, so that a changed set of files gets a new volume without stale files.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
-        let volume = try self.volumeName(stem + GeneratedVolume.nameSuffix(forFiles: paths), item)
+        let volume = try self.validatedVolumeName(stem + GeneratedVolume.nameSuffix(forFiles: paths), item)
         for (path, file) in zip(paths, own) {
-            add("\(volume)/\(path)", file.bytes)
+            addVolumeFile("\(volume)/\(path)", file.bytes)
         }
         return .named(volume)
     }
 
-    private mutating func add(_ path: String, _ bytes: [UInt8]) {
-        let file = ManifestFile(namespace: namespace, path: path, bytes: bytes)
+    private mutating func addVolumeFile(_ path: String, _ bytes: [UInt8]) {
+        let file = ManifestVolumeFile(namespace: namespace, path: path, bytes: bytes)
         if !files.contains(file) { files.append(file) }
     }
 
-    private func volumeName(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
+    private func validatedVolumeName(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
         let plain = String(text.map { $0 == "/" || $0 == " " ? "." : $0 })
         return try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseVolumeName(plain)
@@ -339,14 +348,14 @@ extension PodReader {
 
 // MARK: - Data
 
-enum ManifestData {
+enum ConfigMapAndSecretData {
     /// Returns the data of a ConfigMap or Secret, by key.
     static func read(_ object: ManifestObject) throws(FileNote) -> [(key: String, bytes: [UInt8])] {
         var found: [(key: String, bytes: [UInt8])] = []
         let encoded = object.kind == .secret ? "data" : "binaryData"
         let plain = object.kind == .secret ? "stringData" : "data"
         for entry in [encoded, plain].flatMap({ object.value[$0]?.entries ?? [] })
-        where !isFileName(entry.key) {
+        where !isValidFileName(entry.key) {
             throw FileNote(
                 entry.line,
                 ConfigurationError(
@@ -355,7 +364,7 @@ enum ManifestData {
                 file: object.value.source.path)
         }
         for entry in object.value[encoded]?.entries ?? [] where !entry.value.isNull {
-            guard let bytes = Base64.decode(try entry.value.string(entry.key)) else {
+            guard let bytes = Base64.decode(try entry.value.requireString(entry.key)) else {
                 throw FileNote(
                     entry.line,
                     ConfigurationError(
@@ -368,13 +377,14 @@ enum ManifestData {
         }
         for entry in object.value[plain]?.entries ?? [] {
             if object.value[encoded]?[entry.key] != nil { found.removeAll { $0.key == entry.key } }
-            found.append((entry.key, entry.value.isNull ? [] : Array(try entry.value.string(entry.key).utf8)))
+            found.append(
+                (entry.key, entry.value.isNull ? [] : Array(try entry.value.requireString(entry.key).utf8)))
         }
         return found
     }
 
     /// Returns whether `key` is a valid file name. A key becomes a file name when a Pod mounts the object.
-    private static func isFileName(_ key: String) -> Bool {
+    private static func isValidFileName(_ key: String) -> Bool {
         (1...253).contains(key.utf8.count) && key != "." && key != ".."
             && key.utf8.allSatisfy { $0 > 0x1F && $0 != 0x7F && $0 != UInt8(ascii: "/") }
     }

@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 /// A container's liveness, readiness and startup probes, from which its health and readiness checks are derived.
-struct Probes: Hashable {
+struct ContainerProbes: Hashable {
     var liveness: HealthCheck?
     var readiness: HealthCheck?
     /// The time that the program may take to start.
@@ -13,31 +13,32 @@ struct Probes: Hashable {
     /// The readiness condition that determines when Services route to the Pod, or nil if it has no readiness probe.
     var readinessCondition: ReadinessSource? {
         guard let readiness else { return nil }
-        return liveness == nil ? .healthy : .check(completedCheck(readiness, restarts: false))
+        return liveness == nil ? .healthy : .check(makeHealthCheck(from: readiness, restarts: false))
     }
 
     /// The health check: the liveness probe, which restarts the program on failure, or else the readiness probe.
     var healthCheck: HealthCheck? {
-        (liveness ?? readiness).map { completedCheck($0, restarts: liveness != nil) }
+        (liveness ?? readiness).map { makeHealthCheck(from: $0, restarts: liveness != nil) }
     }
 
     /// The checks for one container of a multi-container Pod, in which each container is restarted individually.
     var programChecks: (health: HealthCheck?, readiness: HealthCheck?) {
         (
-            liveness.map { completedCheck($0, restarts: true) },
-            readiness.map { completedCheck($0, restarts: false) }
+            liveness.map { makeHealthCheck(from: $0, restarts: true) },
+            readiness.map { makeHealthCheck(from: $0, restarts: false) }
         )
     }
 
     /// Expands `$(NAME)` references in the probes' commands.
-    mutating func expand(_ variables: [String]) {
-        for probe in [\Probes.liveness, \Probes.readiness] {
+    mutating func expandVariables(_ variables: [String]) {
+        for probe in [\ContainerProbes.liveness, \ContainerProbes.readiness] {
             guard case .command(let words)? = self[keyPath: probe]?.test else { continue }
-            self[keyPath: probe]?.test = .command(words.map { ManifestText.expand($0, variables) })
+            self[keyPath: probe]?.test = .command(
+                words.map { ManifestStringParsing.expandVariables($0, variables) })
         }
     }
 
-    private func completedCheck(_ probe: HealthCheck, restarts: Bool) -> HealthCheck {
+    private func makeHealthCheck(from probe: HealthCheck, restarts: Bool) -> HealthCheck {
         var check = probe
         check.restarts = restarts
         check.startPeriod = max(check.startPeriod, start)
@@ -73,54 +74,60 @@ extension PodReader {
 
     private func parseProbe(_ value: ComposeValue) throws(FileNote) -> HealthCheck {
         var check = HealthCheck(test: try probeHandler(value))
-        check.interval = try seconds(value, "periodSeconds", usual: 10)
-        check.timeout = try seconds(value, "timeoutSeconds", usual: 1)
-        check.startPeriod = try seconds(value, "initialDelaySeconds", usual: 0)
-        if let count = try value["failureThreshold"]?.integer("failureThreshold") {
+        check.interval = try probeDuration(value, "periodSeconds", defaultSeconds: 10)
+        check.timeout = try probeDuration(value, "timeoutSeconds", defaultSeconds: 1)
+        check.startPeriod = try probeDuration(value, "initialDelaySeconds", defaultSeconds: 0)
+        if let count = try value["failureThreshold"]?.requireNonNegativeInteger("failureThreshold") {
             check.retries = UInt32(min(max(count, 1), Int(Limits.healthRetriesMaximum)))
         }
-        if let contradiction = check.validationError { throw value.note(contradiction) }
+        if let contradiction = check.validationError { throw value.errorAtLocation(contradiction) }
         return check
     }
 
-    private func seconds(
-        _ value: ComposeValue, _ key: String, usual: Int
+    private func probeDuration(
+        _ value: ComposeValue, _ key: String, defaultSeconds usual: Int
     ) throws(FileNote) -> MonotonicTime.Duration {
-        let count = try value[key]?.integer(key) ?? usual
+        let count = try value[key]?.requireNonNegativeInteger(key) ?? usual
         let least = key == "initialDelaySeconds" ? 0 : 1
         return min(.seconds(UInt64(max(count, least))), Limits.healthDurationMaximum)
     }
 
     private func probeHandler(_ value: ComposeValue) throws(FileNote) -> HealthCheck.CheckMethod {
-        if let command = value["exec"]?["command"] { return .command(try command.strings("command")) }
+        if let command = value["exec"]?["command"] { return .command(try command.requireStrings("command")) }
         if let page = value["httpGet"] {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
-                throw page.note("a probe can check only its own Pod, not \(name)", fix: "remove host")
+                throw page.errorAtLocation(
+                    "a probe can check only its own Pod, not \(name)", fix: "remove host")
             }
             // For HTTPS, check only that the port is open, because a full probe would have to trust the server's certificate.
             let isPlain = page["scheme"]?.text?.uppercased() != "HTTPS"
-            let text = try page["path"]?.string("path") ?? "/"
+            let text = try page["path"]?.requireString("path") ?? "/"
             let path = text.hasPrefix("/") ? text : "/" + text
             guard path.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
-                throw page.note(
+                throw page.errorAtLocation(
                     "\"\(path)\" contains characters that are invalid in a URL",
                     fix: "percent-encode them, as in %20")
             }
-            return .probe(ServiceProbe(port: try port(page["port"], page), path: isPlain ? path : nil))
+            return .probe(
+                ServiceProbe(port: try resolveProbePort(page["port"], page), path: isPlain ? path : nil))
         }
         guard let socket = value["tcpSocket"] ?? value["grpc"] else {
-            throw value.note("the probe has no handler", fix: "add httpGet, tcpSocket, grpc or exec")
+            throw value.errorAtLocation(
+                "the probe has no handler", fix: "add httpGet, tcpSocket, grpc or exec")
         }
-        return .probe(ServiceProbe(port: try port(socket["port"], socket), path: nil))
+        return .probe(ServiceProbe(port: try resolveProbePort(socket["port"], socket), path: nil))
     }
 
     /// Resolves a probe's port, which is a number or the name of one of the container's ports.
-    private func port(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote) -> UInt16 {
-        guard let value else { throw location.note("the probe has no port", fix: "add port: 8080") }
-        let text = try value.string("port")
+    private func resolveProbePort(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote) -> UInt16
+    {
+        guard let value else {
+            throw location.errorAtLocation("the probe has no port", fix: "add port: 8080")
+        }
+        let text = try value.requireString("port")
         if let port = ports.first(where: { $0.name == text && !text.isEmpty }) { return port.port.port }
         guard let number = UInt16(text), number > 0 else {
-            throw value.note(
+            throw value.errorAtLocation(
                 "the container has no port \(text)", fix: "add {name: \(text), containerPort: …} to its ports"
             )
         }
@@ -131,32 +138,34 @@ extension PodReader {
 
     mutating func readTerminationGrace(_ value: ComposeValue) throws(FileNote) {
         workload.stopTimeout = .seconds(
-            UInt64(min(try value.integer("terminationGracePeriodSeconds"), 86_400)))
+            UInt64(min(try value.requireNonNegativeInteger("terminationGracePeriodSeconds"), 86_400)))
     }
 
     mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
-        let text = try value.string("restartPolicy")
+        let text = try value.requireString("restartPolicy")
         switch (text, object.kind) {
         // Leave a Job's restart policy unchanged, because a Job retries with new Pods in either case.
         case ("Never", _) where isJob, ("OnFailure", _) where isJob: break
         case ("Always", _) where isJob:
-            throw value.note("a Job can't have restartPolicy: Always", fix: "use Never or OnFailure")
+            throw value.errorAtLocation(
+                "a Job can't have restartPolicy: Always", fix: "use Never or OnFailure")
         case ("Always", _): configuration.restart = .always
         case ("OnFailure", .pod): configuration.restart = .onFailure
         case ("Never", .pod):
             configuration.restart = .never
             workload.forbidsRestart = true
         case ("OnFailure", _), ("Never", _):
-            throw value.note(
+            throw value.errorAtLocation(
                 "a \(object.kind.rawValue) always restarts its containers",
                 fix: "use a Pod or Job for a program that exits")
         default:
-            throw value.note("unknown restartPolicy \(text)", fix: "use Always, OnFailure or Never")
+            throw value.errorAtLocation(
+                "unknown restartPolicy \(text)", fix: "use Always, OnFailure or Never")
         }
     }
 
-    mutating func readRetries(_ value: ComposeValue) throws(FileNote) {
-        let retries: Int = try value.integer("backoffLimit")
+    mutating func readBackoffLimit(_ value: ComposeValue) throws(FileNote) {
+        let retries: Int = try value.requireNonNegativeInteger("backoffLimit")
         if retries == 0 {
             configuration.restart = .never
         } else {
@@ -172,7 +181,7 @@ extension PodReader {
         guard isJob || object.kind == .pod else {
             return addFinding(.otherwise("only a Job or a Pod has a deadline"))
         }
-        let seconds: Int = try value.integer("activeDeadlineSeconds")
+        let seconds: Int = try value.requireNonNegativeInteger("activeDeadlineSeconds")
         guard seconds > 0 else { return addFinding(.otherwise("0 means no deadline")) }
         let duration = MonotonicTime.Duration.seconds(min(UInt64(seconds), Limits.jobSecondsMaximum))
         if isOfPod, isJob { workload.job.tryDeadline = duration } else { workload.job.deadline = duration }
@@ -180,10 +189,10 @@ extension PodReader {
 
     // MARK: Instance count
 
-    mutating func readCount(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReplicaCount(_ value: ComposeValue) throws(FileNote) {
         // Ignore the count for an instance with an ordinal, because each such instance is a separate workload.
         guard ordinal == nil else { return }
-        let text = try value.string("replicas")
+        let text = try value.requireString("replicas")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseInstanceCount(text)
         }
@@ -192,25 +201,25 @@ extension PodReader {
     /// Reads `completions` of a Job that isn't indexed.
     mutating func readCompletions(_ value: ComposeValue) throws(FileNote) {
         guard ordinal == nil else { return }
-        try readCount(value)
-        let together = try object.jobSpec?["parallelism"]?.integer("parallelism") ?? 1
+        try readReplicaCount(value)
+        let together = try object.jobSpec?["parallelism"]?.requireNonNegativeInteger("parallelism") ?? 1
         if configuration.placement.count != .number(UInt64(together)) {
             addFinding(.otherwise("all instances run in parallel"))
         }
     }
 
     mutating func readParallelism(_ value: ComposeValue) throws(FileNote) {
-        if object.jobSpec?["completions"] == nil { try readCount(value) }
+        if object.jobSpec?["completions"] == nil { try readReplicaCount(value) }
     }
 
     mutating func readSuspension(_ value: ComposeValue) throws(FileNote) {
-        if try value.boolean("suspend") { configuration.placement.count = .number(0) }
+        if try value.requireBoolean("suspend") { configuration.placement.count = .number(0) }
     }
 
     // MARK: Schedules
 
     mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
-        var fields = try value.string("schedule").split(separator: " ").map(String.init)
+        var fields = try value.requireString("schedule").split(separator: " ").map(String.init)
         if fields.count == 5 {
             // Mimic Kubernetes: `*/60` minutes and `*/24` hours mean 0. If both day fields are restricted, even by `*/2`, a match
             // of either field is enough.
@@ -226,14 +235,14 @@ extension PodReader {
             try configuration.schedule.parseSetting(text)
         }
         if !configuration.schedule.isSet {
-            throw value.note("the CronJob has no schedule", fix: "write schedule: \"0 3 * * *\"")
+            throw value.errorAtLocation("the CronJob has no schedule", fix: "write schedule: \"0 3 * * *\"")
         }
     }
 
     mutating func readConcurrencyPolicy(_ value: ComposeValue) throws(FileNote) {
-        let text = try value.string("concurrencyPolicy")
+        let text = try value.requireString("concurrencyPolicy")
         guard let overlap = Schedule.OverlapPolicy(rawValue: text.lowercased()) else {
-            throw value.note(
+            throw value.errorAtLocation(
                 "unknown concurrencyPolicy \(text)", fix: "use Allow, Forbid or Replace")
         }
         configuration.schedule.overlap = overlap
@@ -245,7 +254,7 @@ extension PodReader {
         let isPlain = object.kind == .replicationController
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
         guard !selector.matches(object.podLabels) else { return }
-        throw value.note(
+        throw value.errorAtLocation(
             "the template's labels don't match the selector: \(selector.displayText)",
             fix: "add the same labels to template.metadata.labels")
     }
@@ -254,7 +263,7 @@ extension PodReader {
 
     mutating func readNodeSelector(_ value: ComposeValue) throws(FileNote) {
         for entry in value.entries {
-            try addHostCondition(entry.key, "In", [try entry.value.string(entry.key)], entry.value)
+            try addHostCondition(entry.key, "In", [try entry.value.requireString(entry.key)], entry.value)
         }
     }
 
@@ -263,17 +272,18 @@ extension PodReader {
             return
         }
         guard terms.items.count == 1 else {
-            throw terms.note(
+            throw terms.errorAtLocation(
                 "alternative node selector terms aren't supported",
                 fix: "use exactly one entry in nodeSelectorTerms")
         }
         for item in terms.items[0]["matchExpressions"]?.items ?? [] {
             try addHostCondition(
-                try item["key"]?.string("key") ?? "", try item["operator"]?.string("operator") ?? "",
-                try item["values"]?.strings("values") ?? [], item)
+                try item["key"]?.requireString("key") ?? "",
+                try item["operator"]?.requireString("operator") ?? "",
+                try item["values"]?.requireStrings("values") ?? [], item)
         }
         if let fields = terms.items[0]["matchFields"] {
-            throw fields.note(
+            throw fields.errorAtLocation(
                 "matchFields isn't supported", fix: "write nodeSelector: {kubernetes.io/hostname: NAME}")
         }
     }
@@ -284,14 +294,14 @@ extension PodReader {
         let name = label.split(separator: "/").last.map(String.init) ?? label
         if label.contains("kubernetes.io/"), ["os", "arch"].contains(name) {
             if name == "os", values != ["linux"] {
-                throw location.note("all hosts run Linux", fix: "remove the condition")
+                throw location.errorAtLocation("all hosts run Linux", fix: "remove the condition")
             }
             if name == "arch" { addFinding(.otherwise("the image for the host's architecture is used")) }
             return
         }
         let isWanted = way == "In"
         guard isWanted && values.count == 1 || way == "NotIn" else {
-            throw location.note(
+            throw location.errorAtLocation(
                 "cannot select hosts by \(label) \(way) \(values.joined(separator: ", "))",
                 fix: "give the intended hosts a common label, and select one value")
         }
@@ -307,7 +317,7 @@ extension PodReader {
     }
 
     mutating func readNodeName(_ value: ComposeValue) throws(FileNote) {
-        let name = try value.string("nodeName")
+        let name = try value.requireString("nodeName")
         configuration.placement.conditions.append(
             try value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseHostConstraint("host=\(name)")
@@ -320,7 +330,7 @@ extension PodReader {
             try checkResources(value[section], of: section)
             for entry in value[section]?.entries ?? []
             where entry.key.contains("/") && entry.value.text != "0" {
-                throw entry.value.note(
+                throw entry.value.errorAtLocation(
                     "\(entry.key) in \(name): host devices aren't supported in manifests",
                     fix: "run this workload from a compose file, with devices:")
             }
@@ -329,35 +339,36 @@ extension PodReader {
         // A missing request defaults to the limit.
         let asked = { (key: String) in value["requests"]?[key] ?? value["limits"]?[key] }
         if let memory = asked("memory") {
-            configuration.placement.reserve.memory = UInt64(min(max(try memory.memory("memory"), 0), 0x1p60))
+            configuration.placement.reserve.memory = UInt64(
+                min(max(try memory.requireMemoryBytes("memory"), 0), 0x1p60))
         }
         if let processors = asked("cpu") {
             configuration.placement.reserve.processors = UInt64(
-                (min(max(try processors.quantity("cpu"), 0), 100_000) * 1_000).rounded())
+                (min(max(try processors.requireQuantity("cpu"), 0), 100_000) * 1_000).rounded())
         }
     }
 
     // MARK: User and group
 
     mutating func readUser(_ value: ComposeValue) throws(FileNote) {
-        user = "\(try value.integer("runAsUser"))"
+        user = "\(try value.requireNonNegativeInteger("runAsUser"))"
         if user == "0", mustNotBeRoot {
-            throw value.note("runAsNonRoot forbids the user 0", fix: "change runAsUser")
+            throw value.errorAtLocation("runAsNonRoot forbids the user 0", fix: "change runAsUser")
         }
     }
 
     mutating func readGroup(_ value: ComposeValue) throws(FileNote) {
-        group = "\(try value.integer("runAsGroup"))"
+        group = "\(try value.requireNonNegativeInteger("runAsGroup"))"
         if user == nil {
             addFinding(.otherwise("the image's group is used, because runAsUser isn't set"))
         }
     }
 
     mutating func readNonRoot(_ value: ComposeValue) throws(FileNote) {
-        mustNotBeRoot = try value.boolean("runAsNonRoot")
+        mustNotBeRoot = try value.requireBoolean("runAsNonRoot")
         guard mustNotBeRoot else { return }
         if user == "0" {
-            throw value.note("runAsNonRoot conflicts with runAsUser: 0", fix: "change runAsUser")
+            throw value.errorAtLocation("runAsNonRoot conflicts with runAsUser: 0", fix: "change runAsUser")
         }
         if user == nil {
             addFinding(.otherwise("the image's user isn't checked; set runAsUser to choose the user"))
@@ -368,14 +379,15 @@ extension PodReader {
 
     mutating func readHostAliases(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            let address = try item["ip"]?.string("ip") ?? ""
+            let address = try item["ip"]?.requireString("ip") ?? ""
             for name in item["hostnames"]?.items ?? [] {
-                let text = try name.string("hostnames")
+                let text = try name.requireString("hostnames")
                 let known = try name.withSourceLocation { () throws(ConfigurationError) in
                     try ConfigurationGrammar.parseNameAlias("\(text)=\(address)", namespace: namespace)
                 }
                 guard case .address = known.target else {
-                    throw item.note("\"\(address)\" is not a valid address", fix: "write ip: 192.0.2.7")
+                    throw item.errorAtLocation(
+                        "\"\(address)\" is not a valid address", fix: "write ip: 192.0.2.7")
                 }
                 configuration.names.append(known)
             }

@@ -11,7 +11,7 @@ extension PodReader {
             guard entry.key == "ephemeral-storage" || entry.key.hasPrefix("hugepages-") else {
                 let near = SpellingSuggestion.closestMatch(
                     to: entry.key, in: ["memory", "cpu", "ephemeral-storage"])
-                throw entry.value.note(
+                throw entry.value.errorAtLocation(
                     section == "limits"
                         ? "unknown resource limit \(entry.key)" : "unknown resource \(entry.key)",
                     fix: near.map { "did you mean \($0)?" } ?? "write memory or cpu")
@@ -26,14 +26,14 @@ extension PodReader {
     mutating func readLimits(_ value: ComposeValue?) throws(FileNote) {
         var limits = ResourceLimits()
         if let memory = value?["memory"] {
-            let bytes = try memory.memory("memory")
+            let bytes = try memory.requireMemoryBytes("memory")
             try memory.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseResourceLimit(
                     "memory=\(UInt64(min(max(bytes, 0), 0x1p60)))", into: &limits)
             }
         }
         if let processors = value?["cpu"] {
-            let count = min(max(try processors.quantity("cpu"), 0), 100_000)
+            let count = min(max(try processors.requireQuantity("cpu"), 0), 100_000)
             // Raise a tiny CPU limit to the minimum, as Kubernetes also does.
             let least = count == 0 ? 0 : Limits.processorLimitMinimum
             try processors.withSourceLocation { () throws(ConfigurationError) in

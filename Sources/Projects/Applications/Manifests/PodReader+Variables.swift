@@ -7,31 +7,33 @@ extension PodReader {
     // MARK: Command
 
     mutating func readCommand(_ value: ComposeValue) throws(FileNote) {
-        let words = try PodReader.words(value, "command")
+        let words = try PodReader.parseArgumentList(value, "command")
         if !words.isEmpty { configuration.image.entrypoint = words }
     }
 
     mutating func readArguments(_ value: ComposeValue) throws(FileNote) {
-        configuration.command = try PodReader.words(value, "args")
+        configuration.command = try PodReader.parseArgumentList(value, "args")
     }
 
     /// Reads a command's argument list. Rejects a string with spaces, because Kubernetes accepts only a list, and the string
     /// would be taken as one program name.
-    private static func words(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
+    private static func parseArgumentList(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
         if let text = value.text, text.contains(" ") {
-            let words = CommandWords.split(text) ?? [text]
-            throw value.note(
+            let words = ComposeCommandSplitter.split(text) ?? [text]
+            throw value.errorAtLocation(
                 "\(key) must be a list, not a string",
                 fix: "write the list [\(words.joined(separator: ", "))]")
         }
-        return try value.strings(key)
+        return try value.requireStrings(key)
     }
 
     /// Expands `$(NAME)` in the command and entrypoint. Call this once all variables are known.
     mutating func expandCommand() {
         let known = variables
-        configuration.image.entrypoint = configuration.image.entrypoint.map { ManifestText.expand($0, known) }
-        configuration.command = configuration.command.map { ManifestText.expand($0, known) }
+        configuration.image.entrypoint = configuration.image.entrypoint.map {
+            ManifestStringParsing.expandVariables($0, known)
+        }
+        configuration.command = configuration.command.map { ManifestStringParsing.expandVariables($0, known) }
     }
 
     // MARK: Variables
@@ -40,17 +42,18 @@ extension PodReader {
     /// cluster address.
     mutating func addServiceVariables() {
         guard object.pod?["spec"]?["enableServiceLinks"]?.text?.lowercased() != "false" else { return }
-        for service in objects.all(.service, in: namespace) {
+        for service in objects.objects(ofKind: .service, in: namespace) {
             guard service.spec?["clusterIP"]?.text != "None", service.spec?["type"]?.text != "ExternalName"
             else { continue }
             let ports = service.spec?["ports"]?.items ?? []
             guard let first = ports.first?["port"]?.text else { continue }
-            let name = ManifestServices.variableName(service.name)
+            let name = ManifestServices.environmentVariableName(service.name)
             variables.append("\(name)_SERVICE_HOST=\(service.name)")
             variables.append("\(name)_SERVICE_PORT=\(first)")
             for port in ports {
                 guard let text = port["name"]?.text, let number = port["port"]?.text else { continue }
-                variables.append("\(name)_SERVICE_PORT_\(ManifestServices.variableName(text))=\(number)")
+                variables.append(
+                    "\(name)_SERVICE_PORT_\(ManifestServices.environmentVariableName(text))=\(number)")
             }
         }
     }
@@ -58,13 +61,16 @@ extension PodReader {
     /// Reads `envFrom`, which imports all keys of ConfigMaps and Secrets as variables.
     mutating func readEnvFrom(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            let prefix = try item["prefix"]?.string("prefix") ?? ""
-            guard let (kind, reference) = PodReader.reference(item, "configMapRef", "secretRef") else {
-                throw item.note(
+            let prefix = try item["prefix"]?.requireString("prefix") ?? ""
+            guard
+                let (kind, reference) = PodReader.configMapOrSecretReference(
+                    item, "configMapRef", "secretRef")
+            else {
+                throw item.errorAtLocation(
                     "an entry of envFrom has no source",
                     fix: "write configMapRef: {name: …} or secretRef: {name: …}")
             }
-            guard let data = try data(kind, reference) else { continue }
+            guard let data = try referencedData(kind, reference) else { continue }
             for entry in data {
                 guard let text = String(validating: entry.bytes, as: UTF8.self), !text.utf8.contains(0) else {
                     continue
@@ -75,51 +81,59 @@ extension PodReader {
         variables = variables.lastOfEachName
     }
 
-    mutating func readVariables(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvironmentVariables(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
-            guard let name = try item["name"]?.string("name"), !name.isEmpty, !name.contains("=") else {
-                throw item.note("a variable has no name", fix: "write {name: …, value: …}")
+            guard let name = try item["name"]?.requireString("name"), !name.isEmpty, !name.contains("=")
+            else {
+                throw item.errorAtLocation("a variable has no name", fix: "write {name: …, value: …}")
             }
             if let source = item["valueFrom"], !source.isNull {
-                guard let text = try self.text(from: source, name) else { continue }
-                ManifestText.setVariable(&variables, name, text)
+                guard let text = try self.variableValue(from: source, name) else { continue }
+                ManifestStringParsing.setVariable(&variables, name, text)
             } else {
                 let text = try item["value"].flatMap { (value) throws(FileNote) -> String? in
-                    value.isNull ? nil : try value.string(name)
+                    value.isNull ? nil : try value.requireString(name)
                 }
-                ManifestText.setVariable(&variables, name, ManifestText.expand(text ?? "", variables))
+                ManifestStringParsing.setVariable(
+                    &variables, name, ManifestStringParsing.expandVariables(text ?? "", variables))
             }
         }
     }
 
     /// Returns the value of a `valueFrom` source, or nil if the source is optional and missing.
-    private mutating func text(from source: ComposeValue, _ variable: String) throws(FileNote) -> String? {
+    private mutating func variableValue(from source: ComposeValue, _ variable: String) throws(FileNote)
+        -> String?
+    {
         if let field = source["fieldRef"] {
-            return try text(ofField: try field["fieldPath"]?.string("fieldPath") ?? "", field)
+            return try downwardAPIValue(
+                ofField: try field["fieldPath"]?.requireString("fieldPath") ?? "", field)
         }
-        if let resource = source["resourceFieldRef"] { return try text(ofResource: resource) }
-        guard let (kind, reference) = PodReader.reference(source, "configMapKeyRef", "secretKeyRef") else {
-            throw source.note(
+        if let resource = source["resourceFieldRef"] { return try downwardAPIValue(ofResource: resource) }
+        guard
+            let (kind, reference) = PodReader.configMapOrSecretReference(
+                source, "configMapKeyRef", "secretKeyRef")
+        else {
+            throw source.errorAtLocation(
                 "\(variable) has no supported source",
                 fix: "write configMapKeyRef, secretKeyRef or fieldRef")
         }
-        let key = try reference["key"]?.string("key") ?? ""
-        guard let data = try data(kind, reference) else { return nil }
+        let key = try reference["key"]?.requireString("key") ?? ""
+        guard let data = try referencedData(kind, reference) else { return nil }
         guard let entry = data.first(where: { $0.key == key }) else {
-            if try reference["optional"]?.boolean("optional") == true { return nil }
+            if try reference["optional"]?.requireBoolean("optional") == true { return nil }
             let near = SpellingSuggestion.closestMatch(to: key, in: data.map(\.key))
-            throw reference.note(
+            throw reference.errorAtLocation(
                 "\(kind.rawValue)/\(reference["name"]?.text ?? "") has no key \(key)",
                 fix: near.map { "did you mean \($0)?" } ?? "add it there, or write optional: true")
         }
         guard let text = String(validating: entry.bytes, as: UTF8.self), !text.utf8.contains(0) else {
-            throw reference.note(
+            throw reference.errorAtLocation(
                 "\(key) is binary data, which a variable can't hold", fix: "mount it as a file")
         }
         return text
     }
 
-    private static func reference(
+    private static func configMapOrSecretReference(
         _ value: ComposeValue, _ map: String, _ secret: String
     ) -> (ManifestKind, ComposeValue)? {
         value[map].map { (.configMap, $0) } ?? value[secret].map { (.secret, $0) }
@@ -127,7 +141,8 @@ extension PodReader {
 
     // MARK: Downward API
 
-    mutating func text(ofField path: String, _ location: ComposeValue) throws(FileNote) -> String {
+    mutating func downwardAPIValue(ofField path: String, _ location: ComposeValue) throws(FileNote) -> String
+    {
         let pod = object.pod
         for (prefix, section) in [("metadata.labels['", "labels"), ("metadata.annotations['", "annotations")]
         where path.hasPrefix(prefix) && path.hasSuffix("']") {
@@ -156,14 +171,14 @@ extension PodReader {
             )
             return podName
         default:
-            throw location.note(
+            throw location.errorAtLocation(
                 "unsupported Pod field \(path)",
                 fix: "write metadata.name, metadata.namespace, metadata.labels['KEY'] or status.podIP")
         }
     }
 
-    func text(ofResource reference: ComposeValue) throws(FileNote) -> String {
-        let path = try reference["resource"]?.string("resource") ?? ""
+    func downwardAPIValue(ofResource reference: ComposeValue) throws(FileNote) -> String {
+        let path = try reference["resource"]?.requireString("resource") ?? ""
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
         // A missing limit defaults to the request.
         let found =
@@ -171,12 +186,14 @@ extension PodReader {
             ? resources?[parts[0]]?[parts[1]] ?? resources?["limits"]?[parts[1]]
                 ?? resources?["requests"]?[parts[1]] : nil
         guard let found else {
-            throw reference.note(
+            throw reference.errorAtLocation(
                 "the container has no \(path)", fix: "add resources: {\(parts.first ?? "limits"): …} to it")
         }
-        let divisor = try reference["divisor"]?.quantity("divisor") ?? 0
-        let quotient = (try found.quantity(path) / (divisor > 0 ? divisor : 1)).rounded(.up)
-        guard quotient < 0x1p62 else { throw found.note("\(path) is too large", fix: "use a smaller value") }
+        let divisor = try reference["divisor"]?.requireQuantity("divisor") ?? 0
+        let quotient = (try found.requireQuantity(path) / (divisor > 0 ? divisor : 1)).rounded(.up)
+        guard quotient < 0x1p62 else {
+            throw found.errorAtLocation("\(path) is too large", fix: "use a smaller value")
+        }
         return "\(Int(quotient))"
     }
 }

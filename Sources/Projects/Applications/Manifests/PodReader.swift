@@ -12,7 +12,7 @@ import Workloads
 
 package struct PodReader {
     /// A container port that the Pod declares, with its name.
-    struct Port: Hashable {
+    struct ContainerPort: Hashable {
         var name: String
         var port: ServicePort
     }
@@ -28,14 +28,14 @@ package struct PodReader {
     var programs: [WorkloadProgram] = []
     /// The programs for the Pod's init containers, in order.
     var firstPrograms: [WorkloadProgram] = []
-    var files: [ManifestFile] = []
+    var files: [ManifestVolumeFile] = []
     var findings: [ComposeFinding] = []
 
     var volumes: [String: PodVolume] = [:]
-    var ports: [Port] = []
+    var ports: [ContainerPort] = []
     /// The environment variables, each as `NAME=value`, in order of definition.
     var variables: [String] = []
-    var probes = Probes()
+    var probes = ContainerProbes()
     /// The `runAsUser` of the Pod's or the container's `securityContext`.
     var user: String?
     var group: String?
@@ -64,7 +64,7 @@ package struct PodReader {
     var namespace: String { object.namespace }
     var isJob: Bool { object.kind == .job || object.kind == .cronJob }
 
-    mutating func read() {
+    mutating func readObject() {
         configuration.serves = [.any]
         configuration.restart = isJob ? .onFailure : .always
         workload.job.isDeclared = isJob
@@ -75,8 +75,8 @@ package struct PodReader {
             object.kind == .statefulSet || object.spec?["strategy"]?["type"]?.text == "Recreate"
         addServiceVariables()
         location = (object.line, object.title, object.value.source.path)
-        read(object.value, by: object.kind.fields, at: object.title)
-        finish()
+        readFields(of: object.value, allowedFields: object.kind.fields, at: object.title)
+        finishWorkload()
     }
 
     // MARK: Fields
@@ -84,7 +84,7 @@ package struct PodReader {
     /// Reads the fields of `value` in table order, and reports unknown fields.
     ///
     /// - Parameter path: the key path of `value`, as shown in findings.
-    mutating func read(_ value: ComposeValue, by fields: [ManifestField], at path: String) {
+    mutating func readFields(of value: ComposeValue, allowedFields fields: [ManifestField], at path: String) {
         for entry in value.entries where !fields.contains(where: { $0.name == entry.key }) {
             findings.append(
                 ComposeFinding(
@@ -99,21 +99,21 @@ package struct PodReader {
             let isFrame = ["spec", "template", "jobTemplate"].contains(field.name)
             let outer = location
             location = (entry.line, isFrame ? path : "\(path).\(field.name)", value.source.path)
-            let isDone = read(entry, by: field)
+            let isDone = readField(entry, as: field)
             if isDone, case .fields(let below) = field.content {
                 let key = location.key
-                for item in entry.value.items { read(item, by: below, at: key) }
+                for item in entry.value.items { readFields(of: item, allowedFields: below, at: key) }
             }
             location = outer
         }
     }
 
     /// Reads one field, and returns whether its nested fields should be read too.
-    private mutating func read(_ entry: ComposeValue.Entry, by field: ManifestField) -> Bool {
+    private mutating func readField(_ entry: ComposeValue.Entry, as field: ManifestField) -> Bool {
         let before = findings.count
         // Reject unrendered templates, except in a variable's `value`, which may hold a template for the program itself.
         if field.name != "value", let text = entry.value.text, text.contains("{{") {
-            addFinding(ManifestText.unrendered)
+            addFinding(ManifestStringParsing.unrendered)
             return false
         }
         if let reader = field.read {
@@ -142,15 +142,16 @@ package struct PodReader {
     }
 
     mutating func rejectIfTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileNote) {
-        if try value.boolean("it") { throw value.note(what, fix: fix) }
+        if try value.requireBoolean("it") { throw value.errorAtLocation(what, fix: fix) }
     }
 
     // MARK: Container fields
 
     mutating func readImage(_ value: ComposeValue) throws(FileNote) {
-        let name = try value.string("image")
+        let name = try value.requireString("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
-            throw value.note("\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
+            throw value.errorAtLocation(
+                "\"\(name)\" is not a valid image name", fix: "use a name such as nginx:1.27")
         }
         configuration.image.name = name
         let tag = name.split(separator: "/").last?.split(separator: ":").dropFirst().first
@@ -161,12 +162,12 @@ package struct PodReader {
         if let index = workload.followedImages.lastIndex(of: configuration.image.name) {
             workload.followedImages.remove(at: index)
         }
-        switch try value.string("imagePullPolicy") {
+        switch try value.requireString("imagePullPolicy") {
         case "Always": workload.pulling = .always
         case "Never": workload.pulling = .never
         case "IfNotPresent": workload.pulling = .whenMissing
         case let text:
-            throw value.note(
+            throw value.errorAtLocation(
                 "unknown imagePullPolicy \(text)", fix: "use Always, IfNotPresent or Never")
         }
     }
@@ -174,20 +175,25 @@ package struct PodReader {
     mutating func readPorts(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             guard let number = item["containerPort"] else {
-                throw item.note(
+                throw item.errorAtLocation(
                     "a port has no containerPort", fix: "add the program's port, such as containerPort: 80")
             }
-            let port = try number.port("containerPort")
-            let flowProtocol = try (item["protocol"] ?? item.with(.text("TCP", isPlain: true))).flowProtocol()
+            let port = try number.requirePort("containerPort")
+            let flowProtocol = try (item["protocol"] ?? item.withContent(.text("TCP", isPlain: true)))
+                .requireProtocol()
             let own = ServicePort(port, flowProtocol)
-            ports.append(Port(name: try item["name"]?.string("name") ?? "", port: own))
-            guard let published = item["hostPort"], try published.string("hostPort") != "0" else { continue }
+            ports.append(ContainerPort(name: try item["name"]?.requireString("name") ?? "", port: own))
+            guard let published = item["hostPort"], try published.requireString("hostPort") != "0" else {
+                continue
+            }
             var publication = PortPublication(
-                port: ServicePort(try published.port("hostPort"), flowProtocol), target: port)
-            if let address = try item["hostIP"]?.string("hostIP"), !["", "0.0.0.0", "::"].contains(address) {
+                port: ServicePort(try published.requirePort("hostPort"), flowProtocol), target: port)
+            if let address = try item["hostIP"]?.requireString("hostIP"),
+                !["", "0.0.0.0", "::"].contains(address)
+            {
                 publication.address = IPAddress(literal: address)
                 guard publication.address != nil else {
-                    throw item.note(
+                    throw item.errorAtLocation(
                         "\"\(address)\" is not an address", fix: "write hostIP: 127.0.0.1, or remove hostIP")
                 }
             }
@@ -199,12 +205,12 @@ package struct PodReader {
     // MARK: Finalization
 
     /// Checks and applies the settings that depend on several fields.
-    private mutating func finish() {
+    private mutating func finishWorkload() {
         location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
             addFinding(.refused("the CronJob has no schedule", fix: "add schedule: \"0 3 * * *\""))
         }
-        probes.expand(variables)
+        probes.expandVariables(variables)
         configuration.health = probes.healthCheck
         configuration.readiness = probes.readinessCondition
         configuration.programs = programs + firstPrograms
@@ -232,35 +238,37 @@ package struct PodReader {
 // MARK: - Values
 
 extension ComposeValue {
-    func port(_ key: String) throws(FileNote) -> UInt16 {
-        let text = try string(key)
+    func requirePort(_ key: String) throws(FileNote) -> UInt16 {
+        let text = try requireString(key)
         return try withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parsePort(text)
         }
     }
 
-    func flowProtocol() throws(FileNote) -> FlowProtocol {
-        let text = try string("protocol")
+    func requireProtocol() throws(FileNote) -> FlowProtocol {
+        let text = try requireString("protocol")
         guard let found = FlowProtocol(named: text.lowercased()) else {
-            throw note("unsupported protocol \(text)", fix: "use TCP or UDP")
+            throw errorAtLocation("unsupported protocol \(text)", fix: "use TCP or UDP")
         }
         return found
     }
 
-    func integer(_ key: String) throws(FileNote) -> Int {
-        let text = try string(key)
+    func requireNonNegativeInteger(_ key: String) throws(FileNote) -> Int {
+        let text = try requireString(key)
         guard let number = Int(text), number >= 0 else {
-            throw note("\(key) \"\(text)\" is not a valid number", fix: "write a whole number, such as 3")
+            throw errorAtLocation(
+                "\(key) \"\(text)\" is not a valid number", fix: "write a whole number, such as 3")
         }
         return number
     }
 
     /// Parses a Kubernetes quantity such as `100m`, `0.5` or `1Gi`.
-    func quantity(_ key: String) throws(FileNote) -> Double {
-        let text = try string(key)
-        guard let number = ManifestText.quantity(text) else {
-            let isInBytes = text.last == "B" && ManifestText.quantity(String(text.dropLast())) != nil
-            throw note(
+    func requireQuantity(_ key: String) throws(FileNote) -> Double {
+        let text = try requireString(key)
+        guard let number = ManifestStringParsing.parseQuantity(text) else {
+            let isInBytes =
+                text.last == "B" && ManifestStringParsing.parseQuantity(String(text.dropLast())) != nil
+            throw errorAtLocation(
                 "\(key) \"\(text)\" is not a valid quantity",
                 fix: isInBytes ? "write \(text.dropLast()), without the B" : "write it as 500m, 2 or 512Mi")
         }
@@ -268,12 +276,12 @@ extension ComposeValue {
     }
 
     /// Parses a memory quantity in bytes. Rejects `128m`, which is 0.128 bytes and was probably meant as `128Mi`.
-    func memory(_ key: String) throws(FileNote) -> Double {
-        let bytes = try quantity(key)
-        let text = try string(key)
+    func requireMemoryBytes(_ key: String) throws(FileNote) -> Double {
+        let bytes = try requireQuantity(key)
+        let text = try requireString(key)
         // Accept large values with the suffix `m`, because Kubernetes itself prints 1.2Gi as 1288490188800m.
         guard bytes > 0, bytes < (text.last == "m" ? 0x1p20 : 1) else { return bytes }
-        throw note(
+        throw errorAtLocation(
             "\(key) \"\(text)\" is \(bytes < 1 ? "less than a byte" : "in thousandths of a byte")",
             fix: "write \(text.last == "m" ? String(text.dropLast()) : "512")Mi")
     }

@@ -14,7 +14,7 @@ struct ServiceRelay {
     /// Returns the relay's workload.
     ///
     /// - Parameter program: the relay's command, to which one argument per port is appended.
-    func workload(_ program: [String]) -> ComposeWorkload {
+    func makeWorkload(relayCommand program: [String]) -> ComposeWorkload {
         var workload = ComposeWorkload(
             .init(key: service.title, line: service.line, value: service.value), name)
         workload.configuration.command =

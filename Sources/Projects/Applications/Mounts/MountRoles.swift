@@ -4,7 +4,7 @@
 //
 //   The first matching rule applies: the file's `scratch:`, `shared:` and `local:`; system paths of the host; bind mounts that
 //   can't leave their host; per-instance mounts; data; read-only files and the project's read-only directories; other
-//   read-only bind mounts. Nested data bind mounts form one volume, rooted at the outermost. `BindNames` names that volume.
+//   read-only bind mounts. Nested data bind mounts form one volume, rooted at the outermost. `BindVolumeNaming` names that volume.
 
 import Identity
 import Primitives
@@ -54,11 +54,11 @@ package struct MountRoles {
         package var obstacleToTravel: (String) -> String? = { _ in nil }
         /// Resolves the host's symbolic links. Initially tracks the writable bind mounts of the current orders. The mounts of the
         /// applied services are added later.
-        package var binds = WritableBinds()
+        package var binds = WritableBindMounts()
 
         package init() {}
 
-        func resolve(_ path: String) -> String { binds.resolved(path) }
+        func resolvingSymlinks(_ path: String) -> String { binds.resolvingSymlinks(path) }
     }
 
     /// The mounts of each service, in the order of the services.
@@ -71,7 +71,7 @@ package struct MountRoles {
     private let services: [Service]
     private let surroundings: HostContext
     /// The project's existing data bind mounts, for each directory from which a service is read.
-    private var standingRoots: [String: BindRoots] = [:]
+    private var standingRoots: [String: BindMountRoots] = [:]
     /// The host paths that the project's current orders write to directly, each with the hosts that run its service.
     private lazy var writtenPaths: [(path: String, hosts: Set<String>)] = findWrittenPaths()
 
@@ -80,11 +80,11 @@ package struct MountRoles {
         self.services = services
         self.surroundings = surroundings
         mounts = services.map(MountRoles.mounts)
-        for service in services { surroundings.binds.add(service.configuration, service.spec) }
+        for service in services { surroundings.binds.addMounts(service.configuration, service.spec) }
         for case let path? in mounts.joined().map(\.path) { try surroundings.binds.requireNoEscape(of: path) }
         for directory in Set(services.map(\.spec.directory)) {
-            let roots: [Root] = BindNames(services, surroundings).existingRoots(in: directory)
-            standingRoots[directory] = BindRoots(roots, surroundings.binds)
+            let roots: [Root] = BindVolumeNaming(services, surroundings).existingRoots(in: directory)
+            standingRoots[directory] = BindMountRoots(roots, surroundings.binds)
         }
         let marks: [ExplicitRole] = try explicitRoles()
         for (index, service) in services.enumerated() {
@@ -94,7 +94,7 @@ package struct MountRoles {
         }
         try assignBindVolumes(marks)
         nameImageVolumes()
-        findProjectDirectories()
+        markProjectDirectories()
         confineNestedBinds()
     }
 
@@ -113,7 +113,7 @@ package struct MountRoles {
     }
 
     /// Marks the project's read-only directories for distribution to other hosts, unless something writes into them.
-    private mutating func findProjectDirectories() {
+    private mutating func markProjectDirectories() {
         guard surroundings.movesAll else { return }
         let written: [String] =
             mounts.joined().filter { !$0.isReadOnly && $0.role != .host }.compactMap(\.path)
@@ -128,8 +128,10 @@ package struct MountRoles {
                     [.directory, .missing].contains(surroundings.kind(path)),
                     !MountRoles.isSystemPath(path, isReadOnly: true, isInProject: true)
                 else { continue }
-                let real: String = surroundings.resolve(path)
-                let isWritten: Bool = written.contains { surroundings.resolve($0).overlaps(path: real) }
+                let real: String = surroundings.resolvingSymlinks(path)
+                let isWritten: Bool = written.contains {
+                    surroundings.resolvingSymlinks($0).overlaps(path: real)
+                }
                 guard let reason = isWritten ? "programs write to it" : surroundings.obstacleToTravel(path)
                 else {
                     mounts[index][number].role = .project
@@ -277,11 +279,11 @@ package struct MountRoles {
     }
 
     private func reasonToStayLocal(_ path: String, _ service: Service) -> String? {
-        let real: String = surroundings.resolve(path)
-        if surroundings.resolve(service.spec.source).isWithin(path: real) {
+        let real: String = surroundings.resolvingSymlinks(path)
+        if surroundings.resolvingSymlinks(service.spec.source).isWithin(path: real) {
             return "it contains the project file"
         }
-        if real.overlaps(path: surroundings.resolve(surroundings.stateDirectory)) {
+        if real.overlaps(path: surroundings.resolvingSymlinks(surroundings.stateDirectory)) {
             return "it contains mesh's own files"
         }
         guard existingRoot(of: path, in: service) == nil else { return nil }
@@ -289,7 +291,8 @@ package struct MountRoles {
             spec.workload.namespace != service.spec.workload.namespace
                 && spec.mounts.contains {
                     $0.role == .data
-                        && $0.origin.map { surroundings.resolve($0.path).overlaps(path: real) } == true
+                        && $0.origin.map { surroundings.resolvingSymlinks($0.path).overlaps(path: real) }
+                            == true
                 }
         }
         return other.map { "it overlaps the data of \($0.workload)" }
@@ -297,16 +300,16 @@ package struct MountRoles {
 
     // MARK: Binds
 
-    private typealias Root = BindRoots.Root
+    private typealias Root = BindMountRoots.Root
 
     /// Returns the name of the volume for a project's new bind mount.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
-        BindNames.defaultVolumeName(of: path, in: directory)
+        BindVolumeNaming.defaultVolumeName(of: path, in: directory)
     }
 
     /// Returns a data bind mount's directory in the given checkout of its project, or nil if the mount is outside the project.
     package static func directory(ofBind mount: Mount, in checkout: String) -> String? {
-        BindNames.directory(of: mount, in: checkout)
+        BindVolumeNaming.directory(of: mount, in: checkout)
     }
 
     private func existingRoot(of path: String, in service: Service) -> Root? {
@@ -320,10 +323,10 @@ package struct MountRoles {
                 let taken: Set<String> = standingRoots[service.spec.directory]?.volumes ?? []
                 roots.append(
                     existingRoot(of: path, in: service)
-                        ?? BindNames.newRoot(at: path, of: service.spec, taken: taken))
+                        ?? BindVolumeNaming.newBindRoot(at: path, of: service.spec, takenVolumes: taken))
             }
         }
-        let all = BindRoots(roots.sorted { $0.volume < $1.volume }, surroundings.binds)
+        let all = BindMountRoots(roots.sorted { $0.volume < $1.volume }, surroundings.binds)
         var used: [String: [Root]] = [:]
         for (index, service) in services.enumerated() {
             for (number, mount) in mounts[index].enumerated() {
@@ -343,11 +346,11 @@ package struct MountRoles {
                 used[service.spec.directory, default: []].append(root)
                 let isStanding: Bool =
                     standingRoots[service.spec.directory]?.volumes.contains(root.volume) == true
-                mounts[index][number] = bind(mount, in: root, isStanding: isStanding)
+                mounts[index][number] = assigningRoot(to: mount, root, isExisting: isStanding)
             }
         }
         for (directory, roots) in used {
-            let outer = BindRoots(roots, surroundings.binds)
+            let outer = BindMountRoots(roots, surroundings.binds)
             for inner in standingRoots[directory]?.roots ?? [] {
                 for root in outer.enclosingRoots(inner.path) where root.volume != inner.volume {
                     absorbed[inner.volume] = root.path
@@ -362,10 +365,12 @@ package struct MountRoles {
         }
     }
 
-    private mutating func bind(_ declared: Mount, in root: Root, isStanding: Bool) -> Mount {
+    private mutating func assigningRoot(to declared: Mount, _ root: Root, isExisting isStanding: Bool)
+        -> Mount
+    {
         var mount: Mount = declared
         let path: String = declared.path ?? ""
-        if !isStanding, hosts(writing: root.path).count > 1 {
+        if !isStanding, hostsWriting(to: root.path).count > 1 {
             reasons[path] = "instances on several hosts write to it already"
             mount.role = .shared
             return mount
@@ -374,12 +379,13 @@ package struct MountRoles {
         mount.role = isStanding || surroundings.movesAll ? .data : .pinned
         guard mount.role == .data else { return mount }
         mount.volume = root.volume
-        mount.subpath = String(surroundings.resolve(path).dropFirst(surroundings.resolve(root.path).count))
+        mount.subpath = String(
+            surroundings.resolvingSymlinks(path).dropFirst(surroundings.resolvingSymlinks(root.path).count))
         return mount
     }
 
     /// Returns the hosts on which the project's current orders write directly to the host directory `root`.
-    private mutating func hosts(writing root: String) -> Set<String> {
+    private mutating func hostsWriting(to root: String) -> Set<String> {
         Set(writtenPaths.filter { $0.path.isWithin(path: root) }.flatMap(\.hosts))
     }
 

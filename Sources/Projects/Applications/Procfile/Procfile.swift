@@ -14,26 +14,28 @@ package enum Procfile {
     package static func looksLikeProcfile(_ text: String) -> Bool {
         let lines = text.lines.filter { !isBlankOrComment($0) }
         guard !lines.isEmpty else { return false }
-        return lines.allSatisfy { entry($0) != nil }
+        return lines.allSatisfy { parseProcessLine($0) != nil }
     }
 
     /// Returns a program for each process type.
     ///
     /// - Parameter variables: the variables of the directory's `.env`, each as `NAME=value`.
-    package static func read(_ text: String, variables: [String]) throws(FileNote) -> [PlannedProgram] {
-        var programs: [PlannedProgram] = []
+    package static func parsePrograms(_ text: String, variables: [String]) throws(FileNote)
+        -> [ImportedProgram]
+    {
+        var programs: [ImportedProgram] = []
         for (index, line) in text.lines.enumerated() where !isBlankOrComment(line) {
-            guard let (name, command) = entry(line) else {
+            guard let (name, command) = parseProcessLine(line) else {
                 throw FileNote(
                     index + 1, "\"\(line.prefix(80))\" is not a valid process definition",
                     fix: "write NAME: COMMAND")
             }
-            var program = PlannedProgram(name: String(name), command: words(String(command)))
+            var program = ImportedProgram(name: String(name), command: commandArguments(String(command)))
             // Assign ports as foreman does, starting at 5000 with a hundred for each process type.
             let port = "\(5000 + 100 * programs.count)"
             program.environment = ["PORT=\(port)"] + variables
             let own = variables.last { $0.hasPrefix("PORT=") }.map { String($0.dropFirst(5)) } ?? port
-            program.settings = PlannedProgram.Setting.permissiveDefaults(beside: [])
+            program.settings = ImportedProgram.MeshConfigSetting.permissiveDefaults(unlessSetIn: [])
             if name == "web", UInt16(own) != nil {
                 program.settings.append(
                     .init(key: "publish", value: "127.0.0.1:\(own):\(own)", line: index + 1))
@@ -58,7 +60,7 @@ package enum Procfile {
         return text.isEmpty || text.hasPrefix("#")
     }
 
-    private static func entry(_ line: Substring) -> (name: Substring, command: Substring)? {
+    private static func parseProcessLine(_ line: Substring) -> (name: Substring, command: Substring)? {
         guard let colon = line.firstIndex(of: ":") else { return nil }
         let name = line[..<colon]
         let isName = name.utf8.allSatisfy {
@@ -72,7 +74,7 @@ package enum Procfile {
 
     /// Returns the arguments for a command. A command without shell syntax runs without a shell, so that the workload's
     /// certificate names the actual program.
-    private static func words(_ command: String) -> [String] {
+    private static func commandArguments(_ command: String) -> [String] {
         let first = command.prefix { $0 != " " }
         let isPlain = !command.contains { "$&|;<>()*?[]~\"'`\\{}#!\t".contains($0) } && !first.contains("=")
         return isPlain
@@ -82,7 +84,7 @@ package enum Procfile {
 
 /// Parses the `.env` next to a Procfile as foreman does: one `NAME=value` per line, optionally quoted. `$` isn't expanded.
 package enum ProcfileEnvFile {
-    package static func read(_ text: String) -> [String] {
+    package static func parseVariables(_ text: String) -> [String] {
         var variables: [String] = []
         var lines = text.lines[...]
         while let line = lines.popFirst() {

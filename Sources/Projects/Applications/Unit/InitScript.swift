@@ -9,15 +9,17 @@ package enum InitScript {
     }
 
     /// - Parameter path: the path of the script.
-    package static func read(path: String, host: HostFacts, holder: [String]) -> PlannedProgram {
+    package static func makeProgram(path: String, host: HostFacts, supervisorCommand holder: [String])
+        -> ImportedProgram
+    {
         let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
-        var program = PlannedProgram(
+        var program = ImportedProgram(
             name: String(name.hasSuffix(".sh") ? name.dropLast(3) : name), command: holder + [path, "start"])
         program.directory = "/"
         program.restart = .onFailure
         // Set `SYSTEMCTL_SKIP_REDIRECT`, because the script would otherwise delegate to systemd.
         program.environment = ["PATH=\(SystemdServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
-        program.settings = PlannedProgram.Setting.permissiveDefaults(beside: [])
+        program.settings = ImportedProgram.MeshConfigSetting.permissiveDefaults(unlessSetIn: [])
         if host.userID != 0 {
             program.notes.append(
                 FileNote(1, "scripts in /etc/init.d expect to run as root", fix: "apply it as root"))

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Each key becomes part of a `PlannedProgram` or produces a note, so nothing that affects the program is silently ignored.
+//   Each key becomes part of a `ImportedProgram` or produces a note, so nothing that affects the program is silently ignored.
 //   Values, including those from EnvironmentFile, are fixed when the unit is read; running `mesh apply` again picks up changes.
 //   mesh's own keys, such as `accepts=`, `calls=` and `egress=`, go in the section [X-Mesh], which systemd ignores.
 
@@ -11,10 +11,10 @@ import Primitives
 import Workloads
 
 package struct SystemdServiceReader {
-    private var file = UnitFile()
-    private let specifiers: UnitSpecifiers
+    private var file = SystemdUnitFile()
+    private let specifiers: SystemdSpecifiers
     private let host: HostFacts
-    private var program: PlannedProgram
+    private var program: ImportedProgram
     private var variables: [String: String] = [:]
 
     /// The PATH of system services.
@@ -33,27 +33,27 @@ package struct SystemdServiceReader {
     ///   - unit: the unit's name, such as `redis-server.service`, including its instance if it has one.
     ///   - directory: the directory that contains the unit file.
     ///   - holder: the command prefix that supervises a program that forks into the background (`Type=forking`).
-    package static func read(
-        _ text: String, unit: String, directory: String, host: HostFacts, holder: [String]
-    ) throws(FileNote) -> PlannedProgram {
-        let unit = unit.hasSuffix(".service") ? unit : printedName(text) ?? unit
+    package static func parseUnit(
+        _ text: String, unit: String, directory: String, host: HostFacts, supervisorCommand holder: [String]
+    ) throws(FileNote) -> ImportedProgram {
+        let unit = unit.hasSuffix(".service") ? unit : unitNameFromHeaderComment(text) ?? unit
         var reader = SystemdServiceReader(
-            specifiers: UnitSpecifiers(unit: unit, host: host), host: host,
-            program: PlannedProgram(
+            specifiers: SystemdSpecifiers(unit: unit, host: host), host: host,
+            program: ImportedProgram(
                 name: unit.hasSuffix(".service") ? String(unit.dropLast(".service".count)) : unit, command: []
             ))
         do throws(FileNote) {
-            try reader.file.add(text)
-            for dropIn in UnitDropIns.dropIns(unit, in: directory, host) {
+            try reader.file.appendEntries(parsing: text)
+            for dropIn in SystemdDropIns.dropIns(unit, in: directory, host) {
                 guard dropIn.text.utf8.count <= Limits.configurationBytesMaximum else {
                     throw FileNote(
                         1,
                         "its drop-in \(dropIn.file) is longer than \(Limits.configurationBytesMaximum) bytes",
                         fix: "shorten it")
                 }
-                try reader.file.add(dropIn.text, dropIn: dropIn.file)
+                try reader.file.appendEntries(parsing: dropIn.text, dropIn: dropIn.file)
             }
-            try reader.read(holder: holder)
+            try reader.readAllKeys(supervisorCommand: holder)
         } catch { throw reader.file.resolvingLocation(error) }
         reader.program.notes = reader.program.notes.map(reader.file.resolvingLocation)
         return reader.program
@@ -61,36 +61,39 @@ package struct SystemdServiceReader {
 
     /// Returns the unit's name from the path comment with which the output of `systemctl cat` starts. The name of the saved file
     /// then doesn't matter.
-    private static func printedName(_ text: String) -> String? {
+    private static func unitNameFromHeaderComment(_ text: String) -> String? {
         let first = text.prefix { !$0.isLineEnd }
         guard first.hasPrefix("# /"), first.hasSuffix(".service") else { return nil }
         return first.split(separator: "/").last.map(String.init)
     }
 
-    private mutating func read(holder: [String]) throws(FileNote) {
-        program.notes = UnitKeys.notes(file.entries)
+    private mutating func readAllKeys(supervisorCommand holder: [String]) throws(FileNote) {
+        program.notes = SystemdUnitKeys.unsupportedKeyNotes(file.entries)
         program.directory = "/"
         try readUser()
         try readEnvironment()
         try readDirectories()
         try readLimits()
-        try readCommands(holder: holder)
+        try readCommands(supervisorCommand: holder)
         try readRestart()
         for entry in file.entries where entry.section == "X-Mesh" {
             program.settings.append(.init(key: entry.key, value: entry.value, line: entry.line))
         }
-        program.settings += PlannedProgram.Setting.permissiveDefaults(beside: program.settings)
+        program.settings += ImportedProgram.MeshConfigSetting.permissiveDefaults(
+            unlessSetIn: program.settings)
     }
 
     private func lastValue(_ key: String) throws(FileNote) -> (value: String, line: Int)? {
-        guard let entry = file.last("Service", key) else { return nil }
+        guard let entry = file.lastEntry("Service", key) else { return nil }
         return (try specifiers.expand(entry.value, entry.line), entry.line)
     }
 
     /// Splits a value into words before expanding specifiers, so that an expansion always stays within one word.
-    private func words(_ entry: UnitFile.Entry) throws(FileNote) -> [String] {
+    private func expandedWords(_ entry: SystemdUnitFile.Entry) throws(FileNote) -> [String] {
         var words: [String] = []
-        for word in UnitText.words(entry.value) { words.append(try specifiers.expand(word, entry.line)) }
+        for word in SystemdValueParsing.splitIntoWords(entry.value) {
+            words.append(try specifiers.expand(word, entry.line))
+        }
         return words
     }
 
@@ -122,10 +125,10 @@ package struct SystemdServiceReader {
 
     private mutating func readEnvironment() throws(FileNote) {
         if host.userID == 0 { setVariable("PATH=\(SystemdServiceReader.searchPath)") }
-        for entry in file.list("Service", "Environment") {
-            for word in try words(entry) where word.contains("=") { setVariable(word) }
+        for entry in file.entriesSinceReset("Service", "Environment") {
+            for word in try expandedWords(entry) where word.contains("=") { setVariable(word) }
         }
-        for entry in file.list("Service", "EnvironmentFile") {
+        for entry in file.entriesSinceReset("Service", "EnvironmentFile") {
             let value = try specifiers.expand(entry.value, entry.line)
             let path = value.hasPrefix("-") ? String(value.dropFirst()) : value
             guard let content = host.read(path) else {
@@ -140,12 +143,14 @@ package struct SystemdServiceReader {
                     "the EnvironmentFile \(path) is longer than \(Limits.configurationBytesMaximum) bytes",
                     fix: "keep only variables in it")
             }
-            for variable in EnvironmentFile.read(String(decoding: content, as: UTF8.self)) {
+            for variable in SystemdEnvironmentFile.parseVariables(String(decoding: content, as: UTF8.self)) {
                 setVariable(variable)
             }
         }
-        for entry in file.list("Service", "UnsetEnvironment") {
-            for name in UnitText.words(entry.value) { variables[String(name.prefix { $0 != "=" })] = nil }
+        for entry in file.entriesSinceReset("Service", "UnsetEnvironment") {
+            for name in SystemdValueParsing.splitIntoWords(entry.value) {
+                variables[String(name.prefix { $0 != "=" })] = nil
+            }
         }
         program.environment = variables.map { "\($0)=\($1)" }.sorted()
     }
@@ -161,8 +166,8 @@ package struct SystemdServiceReader {
         ] {
             let mode = try lastValue("\(key)DirectoryMode").flatMap { UInt32($0.value, radix: 8) } ?? 0o755
             var paths: [String] = []
-            for entry in file.list("Service", "\(key)Directory") {
-                for name in try words(entry) {
+            for entry in file.entriesSinceReset("Service", "\(key)Directory") {
+                for name in try expandedWords(entry) {
                     // Ignore the part after a colon, which names a symbolic link to the directory.
                     paths.append(try specifiers.expand(base, entry.line) + "/" + name.prefix { $0 != ":" })
                 }
@@ -175,12 +180,12 @@ package struct SystemdServiceReader {
 
     // MARK: Commands
 
-    private mutating func readCommands(holder: [String]) throws(FileNote) {
-        program.preparation.steps = try pidFileRemovalSteps() + steps("ExecStartPre")
-        program.preparation.laterSteps = try steps("ExecStartPost")
-        let starts = file.list("Service", "ExecStart")
-        var found: [Command] = []
-        for entry in starts { found += try commands(entry) }
+    private mutating func readCommands(supervisorCommand holder: [String]) throws(FileNote) {
+        program.preparation.steps = try pidFileRemovalSteps() + setupSteps(forKey: "ExecStartPre")
+        program.preparation.laterSteps = try setupSteps(forKey: "ExecStartPost")
+        let starts = file.entriesSinceReset("Service", "ExecStart")
+        var found: [ExecCommand] = []
+        for entry in starts { found += try parseExecCommands(entry) }
         guard let main = found.last else {
             throw FileNote(1, "the service has no ExecStart", fix: "add ExecStart=PROGRAM to [Service]")
         }
@@ -203,12 +208,12 @@ package struct SystemdServiceReader {
         return [PreLaunchSetup.SetupCommand(removingPIDFile: path)]
     }
 
-    private func steps(_ key: String) throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
+    private func setupSteps(forKey key: String) throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
         let areForRoot =
             try lastValue("PermissionsStartOnly").map { SystemdServiceReader.isTrue($0.value) } ?? false
         var steps: [PreLaunchSetup.SetupCommand] = []
-        for entry in file.list("Service", key) {
-            for command in try commands(entry) {
+        for entry in file.entriesSinceReset("Service", key) {
+            for command in try parseExecCommands(entry) {
                 steps.append(
                     .init(
                         words: command.words, mayFail: command.mayFail,
@@ -218,17 +223,17 @@ package struct SystemdServiceReader {
         return steps
     }
 
-    private struct Command {
+    private struct ExecCommand {
         var words: [String]
         var mayFail = false
         var isPrivileged = false
     }
 
     /// Parses the commands of an `Exec…` line, which may hold several, separated by semicolons.
-    private func commands(_ entry: UnitFile.Entry) throws(FileNote) -> [Command] {
-        var commands: [Command] = []
-        for words in try words(entry).split(separator: UnitText.semicolon) {
-            var command = Command(words: Array(words))
+    private func parseExecCommands(_ entry: SystemdUnitFile.Entry) throws(FileNote) -> [ExecCommand] {
+        var commands: [ExecCommand] = []
+        for words in try expandedWords(entry).split(separator: SystemdValueParsing.semicolon) {
+            var command = ExecCommand(words: Array(words))
             var first = command.words[0][...]
             var keepsVariables = false
             var namesItself = false
@@ -244,7 +249,8 @@ package struct SystemdServiceReader {
             if namesItself, command.words.count > 1 { command.words.remove(at: 1) }
             if !keepsVariables {
                 command.words =
-                    [command.words[0]] + UnitText.substituted(Array(command.words.dropFirst()), variables)
+                    [command.words[0]]
+                    + SystemdValueParsing.substitutingVariables(Array(command.words.dropFirst()), variables)
             }
             guard !first.isEmpty else {
                 throw FileNote(entry.line, "\(entry.key) has no command", fix: "add the program's path")
@@ -257,11 +263,11 @@ package struct SystemdServiceReader {
     /// Handles `user` in [X-Mesh], which overrides the unit's user. With `user=root`, the workload runs as root and knows all the
     /// host's users, and `setpriv` runs the program as the unit's user.
     private mutating func applyRootUserOverride() throws(FileNote) {
-        guard let entry = file.last("X-Mesh", "user") else { return }
+        guard let entry = file.lastEntry("X-Mesh", "user") else { return }
         guard let name = program.user else { return }
         program.user = nil
         guard entry.value == "root" else { return }
-        guard let account = host.account(name) else {
+        guard let account = host.passwdEntry(forUser: name) else {
             throw FileNote(
                 entry.line, "user \(name) doesn't exist on this host", fix: "create the user first")
         }
@@ -307,7 +313,7 @@ package struct SystemdServiceReader {
         for key in ["TimeoutSec", "TimeoutStopSec"] {
             guard let (text, _) = try lastValue(key) else { continue }
             // systemd treats zero as no limit. Approximate that, and `infinity` or an invalid duration, by one day.
-            let duration = UnitText.duration(text) ?? .seconds(0)
+            let duration = SystemdValueParsing.parseDuration(text) ?? .seconds(0)
             program.timeout = duration.nanoseconds == 0 ? .seconds(86_400) : duration
         }
     }

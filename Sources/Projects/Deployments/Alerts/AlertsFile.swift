@@ -23,8 +23,9 @@ package enum AlertsFile {
         variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
     ) throws(ConfigurationFailure) -> [AlertReceiver] {
         try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
-            do throws(ConfigurationProblem) { return try receivers(bytes, Reader(variable: variable)) } catch
-            {
+            do throws(ConfigurationProblem) {
+                return try parseReceivers(bytes, AlertValueReader(variable: variable))
+            } catch {
                 throw ConfigurationFailure(file: file, problems: [error])
             }
         }
@@ -35,7 +36,8 @@ package enum AlertsFile {
     package static func rejectAlerts(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
-            let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, directory: "/")),
+            let roots = try? ComposeYAMLParser.parseNonEmptyDocuments(
+                bytes, ComposeSourceFile(path: file, directory: "/")),
             let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
         else { return }
         let problem = ConfigurationProblem(
@@ -44,7 +46,8 @@ package enum AlertsFile {
         throw ConfigurationFailure(file: file, problems: [problem])
     }
 
-    private static func receivers(_ bytes: [UInt8], _ reader: Reader) throws(ConfigurationProblem)
+    private static func parseReceivers(_ bytes: [UInt8], _ reader: AlertValueReader)
+        throws(ConfigurationProblem)
         -> [AlertReceiver]
     {
         let root = try YAMLDocument.parse(bytes)
@@ -60,8 +63,8 @@ package enum AlertsFile {
                 line: root.line, "alerts has no receivers", fix: "add a receiver, or write alerts: none")
         }
         var found: [AlertReceiver] = []
-        for item in list.text?.lowercased() == "none" ? [] : Reader.items(list) {
-            let receiver = try receiver(item, reader)
+        for item in list.text?.lowercased() == "none" ? [] : AlertValueReader.items(list) {
+            let receiver = try parseReceiver(item, reader)
             guard !found.contains(where: { $0.id == receiver.id }) else {
                 throw ConfigurationProblem(
                     line: item.line, "this receiver appears more than once", fix: "remove the duplicate")
@@ -76,7 +79,8 @@ package enum AlertsFile {
         return found
     }
 
-    private static func receiver(_ item: YAMLValue, _ reader: Reader) throws(ConfigurationProblem)
+    private static func parseReceiver(_ item: YAMLValue, _ reader: AlertValueReader)
+        throws(ConfigurationProblem)
         -> AlertReceiver
     {
         guard case .mapping(let pairs) = item.content else { return try webhookReceiver(nil, item, reader) }
@@ -96,7 +100,9 @@ package enum AlertsFile {
             : try webhookReceiver(named[0], target, reader)
         for key in own where key != "server" {
             guard let value = values[key] else { continue }
-            var text = key == "from" ? try reader.mailbox(value) : try reader.text(value, key)
+            var text =
+                key == "from"
+                ? try reader.requireMailAddress(value) : try reader.requireSingleLineString(value, key)
             if key == "tls" {
                 guard let isOn = ["true": true, "yes": true, "false": false, "no": false][text.lowercased()]
                 else {
@@ -115,11 +121,11 @@ package enum AlertsFile {
     }
 
     private static func readFilters(
-        _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: Reader
+        _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: AlertValueReader
     ) throws(ConfigurationProblem) {
         let kinds = AlertCondition.Kind.allCases.map(\.rawValue)
-        for item in values["only"].map(Reader.items) ?? [] {
-            let kind = try reader.text(item, "only").lowercased()
+        for item in values["only"].map(AlertValueReader.items) ?? [] {
+            let kind = try reader.requireSingleLineString(item, "only").lowercased()
             guard kinds.contains(kind) else {
                 throw ConfigurationProblem(
                     line: item.line, "unknown alert kind \"\(kind)\"",
@@ -127,8 +133,8 @@ package enum AlertsFile {
             }
             receiver.kinds.append(kind)
         }
-        for item in values["for"].map(Reader.items) ?? [] {
-            let name = MeshDNSNames.replacingUnderscores(try reader.text(item, "for"))
+        for item in values["for"].map(AlertValueReader.items) ?? [] {
+            let name = MeshDNSNames.replacingUnderscores(try reader.requireSingleLineString(item, "for"))
             guard (try? IdentityPattern(parsing: name, namespace: "default", trustDomain: nil)) != nil else {
                 throw ConfigurationProblem(
                     line: item.line, "\"\(name)\" is not a valid workload pattern",
@@ -142,9 +148,9 @@ package enum AlertsFile {
     ///
     /// - Parameter form: the receiver's type, or nil for a bare URL, whose host name determines the type.
     private static func webhookReceiver(
-        _ form: AlertReceiver.ServiceKind?, _ value: YAMLValue, _ reader: Reader
+        _ form: AlertReceiver.ServiceKind?, _ value: YAMLValue, _ reader: AlertValueReader
     ) throws(ConfigurationProblem) -> AlertReceiver {
-        let address = try reader.address(value, "the address", schemes: ["https", "http"])
+        let address = try reader.requireURL(value, "the address", schemes: ["https", "http"])
         let known: [String: AlertReceiver.ServiceKind] = [
             "ntfy.sh": .ntfy, "hooks.slack.com": .slack, "discord.com": .discord, "discordapp.com": .discord,
         ]
@@ -153,17 +159,19 @@ package enum AlertsFile {
     }
 
     private static func mailReceiver(
-        _ value: YAMLValue, _ server: YAMLValue?, _ reader: Reader
+        _ value: YAMLValue, _ server: YAMLValue?, _ reader: AlertValueReader
     ) throws(ConfigurationProblem) -> AlertReceiver {
         guard let server else {
             throw ConfigurationProblem(
                 line: value.line, "mail requires a server", fix: "add server: smtps://mail.example.com")
         }
-        let text = try reader.text(server, "server")
+        let text = try reader.requireSingleLineString(server, "server")
         let whole = text.contains("://") ? text : (text.hasSuffix(":465") ? "smtps://" : "smtp://") + text
         var receiver = AlertReceiver(
-            .mail, try Reader.validatedURL(whole, "server", ["smtps", "smtp"], line: server.line))
-        for item in Reader.items(value) { receiver.recipients.append(try reader.mailbox(item)) }
+            .mail, try AlertValueReader.validatedURL(whole, "server", ["smtps", "smtp"], line: server.line))
+        for item in AlertValueReader.items(value) {
+            receiver.recipients.append(try reader.requireMailAddress(item))
+        }
         guard !receiver.recipients.isEmpty else {
             throw ConfigurationProblem(
                 line: value.line, "mail has no recipients", fix: "write mail: ops@example.com")
@@ -171,14 +179,15 @@ package enum AlertsFile {
         return receiver
     }
 
-    private struct Reader {
+    private struct AlertValueReader {
         let variable: (String) -> String?
 
         static func items(_ value: YAMLValue) -> [YAMLValue] {
             if case .list(let items) = value.content { items } else { [value] }
         }
 
-        func text(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> String {
+        func requireSingleLineString(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> String
+        {
             guard var text = value.text, !value.isNull else {
                 throw ConfigurationProblem(
                     line: value.line, "\(key) must be a string", fix: "write a single value")
@@ -203,10 +212,11 @@ package enum AlertsFile {
             return text
         }
 
-        func address(_ value: YAMLValue, _ key: String, schemes: [String]) throws(ConfigurationProblem)
+        func requireURL(_ value: YAMLValue, _ key: String, schemes: [String]) throws(ConfigurationProblem)
             -> String
         {
-            try Reader.validatedURL(try text(value, key), key, schemes, line: value.line)
+            try AlertValueReader.validatedURL(
+                try requireSingleLineString(value, key), key, schemes, line: value.line)
         }
 
         static func validatedURL(_ text: String, _ key: String, _ schemes: [String], line: Int)
@@ -227,8 +237,8 @@ package enum AlertsFile {
             return text
         }
 
-        func mailbox(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
-            let text = try text(value, "a mail address")
+        func requireMailAddress(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
+            let text = try requireSingleLineString(value, "a mail address")
             guard text.split(separator: "@").count == 2,
                 text.allSatisfy({ $0.isASCII && !" <>,;\"".contains($0) })
             else {

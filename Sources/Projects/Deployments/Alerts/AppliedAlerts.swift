@@ -17,7 +17,7 @@ package struct AppliedAlerts {
     }
 
     /// Returns the line that `mesh apply --diff` prints for the alert settings.
-    package func preview(_ paths: MeshPaths) throws -> String {
+    package func changeSummary(_ paths: MeshPaths) throws -> String {
         guard try StoredAlerts(paths).settings.receivers != receivers else { return "nothing changes" }
         return "would go to "
             + (receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", "))

@@ -30,7 +30,9 @@ package struct ComposePrerequisites {
     /// Pulls and builds the workloads' images. Changes nothing except the stored images.
     ///
     /// - Parameter project: all the project's services, whose built images may be the base images of `workloads`.
-    package func pullAndBuildImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
+    package func pullAndBuildImages(
+        _ workloads: [AppliedWorkload], projectWorkloads project: [AppliedWorkload]? = nil
+    )
         throws(CommandError)
     {
         if !isFresh { fetchDeployedImages(workloads) }
@@ -38,7 +40,7 @@ package struct ComposePrerequisites {
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).pullAgain(followed.flatMap { $0.compose?.followedImages ?? [] })
         let services = workloads.compactMap(\.compose).flatMap(\.services)
-        var builds = ImageBuilds(
+        var builds = ProjectImageBuilder(
             (project ?? workloads).compactMap(\.compose).flatMap(\.services), paths: paths,
             isFresh: isFresh || rebuilds,
             pulls: isFresh)
@@ -51,16 +53,16 @@ package struct ComposePrerequisites {
         for (image, pulling) in wanted where !image.isEmpty && fetched.insert("\(pulling) \(image)").inserted
         {
             let name = try ImageArgument.parseImageName(image)
-            if !builds.buildsImage(name) { try fetch(name, pulling) }
+            if !builds.buildsImage(name) { try pullImageIfRequired(name, pulling) }
         }
         for service in services where service.build != nil {
-            try builds.build(try ImageArgument.parseImageName(service.configuration.image.name))
+            try builds.buildIfNeeded(try ImageArgument.parseImageName(service.configuration.image.name))
         }
     }
 
     /// Writes the workloads' secrets and configs. Writes nothing unless all of them can be read.
-    package func writeFiles(_ workloads: [AppliedWorkload]) throws(CommandError) {
-        var files: [(file: ComposeWorkload.ManagedFile, content: [UInt8], namespace: String)] = []
+    package func writeSecretsAndConfigs(_ workloads: [AppliedWorkload]) throws(CommandError) {
+        var files: [(file: ComposeWorkload.SecretOrConfigFile, content: [UInt8], namespace: String)] = []
         for case let workload? in workloads.map(\.compose) {
             for file in workload.files {
                 files.append(
@@ -71,7 +73,7 @@ package struct ComposePrerequisites {
             }
         }
         for (file, content, namespace) in files { try writeFileVolume(file, content, of: namespace) }
-        try SharedVolumes.adopt(workloads, in: paths)
+        try InheritedImageVolumes.convertToNamedVolumes(workloads, in: paths)
     }
 
     // MARK: Images
@@ -102,7 +104,9 @@ package struct ComposePrerequisites {
     }
 
     /// Enforces the pull policies `always` and `never`, and pulls the image again if `isFresh`.
-    private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.PullPolicy) throws(CommandError) {
+    private func pullImageIfRequired(_ name: ImageName, _ pulling: ComposeWorkload.PullPolicy)
+        throws(CommandError)
+    {
         let store = ImageStore(paths: paths)
         if pulling == .never {
             guard store.image(name) == nil else { return }
@@ -115,14 +119,14 @@ package struct ComposePrerequisites {
                 // Fall back on the local image, so that `pull_policy: always` doesn't keep a service down while its registry is
                 // unreachable.
                 guard !isFresh, store.image(name) != nil else { throw error }
-                store.warnOfStale(name, error)
+                store.warnOfFailedPull(name, error)
             }
         }
     }
 
     // MARK: Files
 
-    static func content(of file: ComposeWorkload.ManagedFile) throws(CommandError) -> [UInt8] {
+    static func content(of file: ComposeWorkload.SecretOrConfigFile) throws(CommandError) -> [UInt8] {
         switch file.content {
         case .text(let text): Array(text.utf8)
         case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
@@ -132,7 +136,7 @@ package struct ComposePrerequisites {
 
     /// Writes a secret or config as a single-file volume.
     private func writeFileVolume(
-        _ file: ComposeWorkload.ManagedFile, _ content: [UInt8], of namespace: String
+        _ file: ComposeWorkload.SecretOrConfigFile, _ content: [UInt8], of namespace: String
     )
         throws(CommandError)
     {
@@ -155,7 +159,8 @@ package struct ComposePrerequisites {
         }
     }
 
-    static func changeOwner(_ path: String, toOwnerOf file: ComposeWorkload.ManagedFile) throws(CommandError)
+    static func changeOwner(_ path: String, toOwnerOf file: ComposeWorkload.SecretOrConfigFile)
+        throws(CommandError)
     {
         guard let owner = file.owner, owner != "0:0" else { return }
         let run: ExternalToolRun = try UserNamespaceCommands.run(["chown", owner, path])

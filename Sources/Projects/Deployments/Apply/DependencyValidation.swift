@@ -38,12 +38,12 @@ package struct DependencyValidation {
                     let isService = applied.contains {
                         $0.spec.workload == need.workload && $0.compose != nil
                     }
-                    throw DependencyValidation.failure(
+                    throw DependencyValidation.dependencyError(
                         spec, need, "that workload has no health check",
                         "add \(isService ? "healthcheck: to it in" : "health: to") \(other.source)")
                 }
                 if need.condition == .completed, other.restart == .always {
-                    throw DependencyValidation.failure(
+                    throw DependencyValidation.dependencyError(
                         spec, need, "that workload is restarted whenever it exits",
                         "add restart: on-failure to \(other.source)")
                 }
@@ -60,7 +60,9 @@ package struct DependencyValidation {
         return ImageStore(paths: paths).image(name) == nil
     }
 
-    private static func failure(_ spec: WorkloadSpec, _ need: StartDependency, _ why: String, _ fix: String)
+    private static func dependencyError(
+        _ spec: WorkloadSpec, _ need: StartDependency, _ why: String, _ fix: String
+    )
         -> CommandError
     {
         CommandError(

@@ -11,12 +11,12 @@ extension ImageStore {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) })
         where isFromRegistry(name) {
             do throws(CommandError) { _ = try fetchAndStore(ImageSource(of: name), as: name) } catch {
-                warnOfStale(name, error)
+                warnOfFailedPull(name, error)
             }
         }
     }
 
-    func warnOfStale(_ name: ImageName, _ error: CommandError) {
+    func warnOfFailedPull(_ name: ImageName, _ error: CommandError) {
         UserNotices.send(
             "mesh: cannot pull \(name.shortName), using the local image: \(error.what)\n"
         )

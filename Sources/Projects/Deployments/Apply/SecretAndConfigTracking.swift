@@ -46,7 +46,7 @@ package enum SecretAndConfigTracking {
     }
 
     /// Removes this host's copies of the secrets that `specs` used and that no other spec uses.
-    package static func removeSecrets(of specs: [WorkloadSpec], in paths: MeshPaths) {
+    package static func removeUnusedSecrets(of specs: [WorkloadSpec], in paths: MeshPaths) {
         func places(_ spec: WorkloadSpec) -> [String] {
             (spec.configurationWithoutPeers?.images ?? []).flatMap(\.volumes).compactMap { volume in
                 guard case .named(let name) = volume.source, name.hasPrefix("secrets."), volume.isReadOnly

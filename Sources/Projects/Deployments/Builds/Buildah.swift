@@ -85,17 +85,19 @@ struct Buildah {
     func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError)
         -> ExternalToolRun
     {
-        let former = try id(of: name)
-        var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
+        let former = try imageID(of: name)
+        var words =
+            ["build", "--layers", "--force-rm", "--format", "docker", "--tag", privateTag(for: name)]
+            + options
         // Use chroot isolation if no container runtime is installed, because `RUN` instructions would otherwise need one.
         if !["crun", "runc"].contains(where: Buildah.isInstalled) { words += ["--isolation", "chroot"] }
         let built = try run(words + ["--", context], isShown: isatty(STDERR_FILENO) == 1)
-        if built.hasSucceeded, let former, try id(of: name) != former { _ = try run(["rmi", former]) }
+        if built.hasSucceeded, let former, try imageID(of: name) != former { _ = try run(["rmi", former]) }
         return built
     }
 
-    func export(_ name: ImageName) throws(CommandError) -> ImageSource {
-        let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(directory)/image"])
+    func exportImage(_ name: ImageName) throws(CommandError) -> ImageSource {
+        let pushed = try run(["push", "--format", "v2s2", privateTag(for: name), "dir:\(directory)/image"])
         guard pushed.hasSucceeded else {
             throw CommandError(
                 "cannot import the built image \(name.shortName): "
@@ -106,12 +108,12 @@ struct Buildah {
     }
 
     /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
-    private func tag(_ name: ImageName) -> String {
+    private func privateTag(for name: ImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.fullName)".utf8)).prefix(8).hex
     }
 
-    private func id(of name: ImageName) throws(CommandError) -> String? {
-        Buildah.lastOutputWord(try run(["images", "--quiet", tag(name)]))
+    private func imageID(of name: ImageName) throws(CommandError) -> String? {
+        Buildah.lastOutputWord(try run(["images", "--quiet", privateTag(for: name)]))
     }
 
     private static func lastOutputWord(_ run: ExternalToolRun) -> String? {

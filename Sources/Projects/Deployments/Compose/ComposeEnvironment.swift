@@ -19,11 +19,13 @@ package struct ComposeEnvironment {
     private(set) var readsDefaultFile: Bool = true
 
     /// - Parameter followsVariables: false to choose the files as releases up to 0.4 did.
-    init(_ options: ComposeSelection, in directory: String, followsVariables: Bool = true) throws(FileNote) {
+    init(_ options: ComposeCommandLineOptions, in directory: String, followsVariables: Bool = true)
+        throws(FileNote)
+    {
         self.directory = directory
-        shell = try ComposeInputs.shellVariables(in: directory, received: options.received)
+        shell = try ComposeInputTracker.shellVariables(in: directory, received: options.received)
         namedFiles = options.envFile.map(LogicalPath.absolute)
-        let isExport: Bool = shell[ComposeInputs.exportVariable] != nil
+        let isExport: Bool = shell[ComposeInputTracker.exportVariable] != nil
         if namedFiles.isEmpty, followsVariables || isExport {
             namedFiles = (shell["COMPOSE_ENV_FILES"] ?? "").split(separator: ",").map {
                 let name = String($0.drop { $0 == " " })
@@ -49,7 +51,7 @@ package struct ComposeEnvironment {
     }
 
     /// The directory in which docker compose looks for `.env` before it knows the project.
-    static func initialDirectory(_ options: ComposeSelection) -> String {
+    static func initialEnvFileDirectory(_ options: ComposeCommandLineOptions) -> String {
         options.projectDirectory.map(LogicalPath.absolute)
             ?? options.file.first.map { FilePath.directory(of: LogicalPath.absolute($0)) }
             ?? LogicalPath.absolute(".")
@@ -57,9 +59,10 @@ package struct ComposeEnvironment {
 
     /// Returns the variables that select the project and the command's defaults. Errors in env files are ignored here, because
     /// the compose reader reports them later.
-    package static func commandVariables(_ options: ComposeSelection) -> [String: String] {
-        let environment: ComposeEnvironment? = try? ComposeEnvironment(options, in: initialDirectory(options))
-        return (try? environment?.variables(read: ComposeDirectory.readEnvFile)) ?? environment?.shell
+    package static func projectSelectionVariables(_ options: ComposeCommandLineOptions) -> [String: String] {
+        let environment: ComposeEnvironment? = try? ComposeEnvironment(
+            options, in: initialEnvFileDirectory(options))
+        return (try? environment?.variables(read: ComposeProjectFiles.readEnvFile)) ?? environment?.shell
             ?? ProcessEnvironment.environment()
     }
 
@@ -84,7 +87,7 @@ package struct ComposeEnvironment {
                     file: path)
             }
             do throws(FileNote) {
-                let found = try DotEnv.read(
+                let found = try DotEnv.parse(
                     text,
                     outer: { [shell] in
                         used($0)

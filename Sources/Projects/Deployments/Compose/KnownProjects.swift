@@ -33,20 +33,24 @@ package struct KnownProjects {
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
-    package func project(for choice: ProjectChoice, refusesEjected: Bool = false) throws -> KnownProject {
+    package func project(for choice: ProjectIdentityResolver, refusesEjected: Bool = false) throws
+        -> KnownProject
+    {
         var known: [KnownProject]
         if let ask = KnownProjects.ofOtherMachine {
             guard let remote = try ask() else { return KnownProject(choice.earlierIdentity, .namespace) }
             known = remote
-        } else if case let settled = identities().values.filter(choice.isDetermined), settled.count == 1 {
+        } else if case let settled = recordedIdentities().values.filter(choice.isDetermined),
+            settled.count == 1
+        {
             // Fast path: exactly one recorded project matches, so there is no need to read all deployment orders or query the runner.
             known = [withLocalMetadata(KnownProject(settled[0], .recorded))]
         } else {
             known = try all()
         }
         let identity: ComposeProjectIdentity
-        do throws(PlanRefusal) { identity = try choice.identity(among: known) } catch {
-            throw error.error(paths)
+        do throws(PlanRefusal) { identity = try choice.resolveIdentity(among: known) } catch {
+            throw error.commandError(paths)
         }
         known.removeAll { $0.identity.namespace != identity.namespace }
         var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
@@ -56,7 +60,7 @@ package struct KnownProjects {
         if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
             choice.linkTarget != nil
         {
-            var notes: LocalMetadata = notes(on: identity.namespace)
+            var notes: LocalMetadata = localMetadata(ofNamespace: identity.namespace)
             notes.typedDirectory = choice.typedDirectory
             try? record(identity, notes)
         }
@@ -64,7 +68,7 @@ package struct KnownProjects {
             throw CommandError(
                 "\(identity.name) is in docker, after an eject or a failed import, but this command leads to mesh; nothing was changed",
                 fix:
-                    "use \(RealDocker.compose) for docker's project, or mesh apply to resume with mesh's older data"
+                    "use \(RealDockerLocator.compose) for docker's project, or mesh apply to resume with mesh's older data"
             )
         }
         return project
@@ -79,8 +83,9 @@ package struct KnownProjects {
         let states: [String] = FileBytes.entryNames(inDirectory: stateDirectory).filter {
             !FileBytes.entryNames(inDirectory: "\(stateDirectory)/\($0)").isEmpty
         }
-        let used = Set(specs.keys).union(states).union(try volumes().map { String($0.prefix { $0 != "/" }) })
-        let recorded: [String: ComposeProjectIdentity] = identities()
+        let used = Set(specs.keys).union(states).union(
+            try volumeNamesOnAllHosts().map { String($0.prefix { $0 != "/" }) })
+        let recorded: [String: ComposeProjectIdentity] = recordedIdentities()
         return used.union(recorded.keys).filter(WorkloadName.isDNSLabel).sorted().map { namespace in
             var project = KnownProject(
                 namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
@@ -90,14 +95,14 @@ package struct KnownProjects {
     }
 
     /// The volumes of all hosts, as `NAMESPACE/NAME`.
-    package func volumes() throws(CommandError) -> Set<String> {
+    package func volumeNamesOnAllHosts() throws(CommandError) -> Set<String> {
         let hosts: [DomainHosts.Host] = try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []
         return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
     }
 
     // MARK: Records
 
-    private func identities() -> [String: ComposeProjectIdentity] {
+    private func recordedIdentities() -> [String: ComposeProjectIdentity] {
         var found: [String: ComposeProjectIdentity] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.composeDirectory)
         where WorkloadName.isDNSLabel(namespace) {
@@ -110,15 +115,17 @@ package struct KnownProjects {
 
     private func withLocalMetadata(_ given: KnownProject) -> KnownProject {
         var project: KnownProject = given
-        let notes: LocalMetadata = notes(on: project.identity.namespace)
+        let notes: LocalMetadata = localMetadata(ofNamespace: project.identity.namespace)
         (project.typedDirectory, project.isEjected) = (notes.typedDirectory, notes.isEjected)
         return project
     }
 
-    private func notesFile(_ namespace: String) -> String { paths.projectIdentityFile(namespace) + ".json" }
+    private func localMetadataPath(_ namespace: String) -> String {
+        paths.projectIdentityFile(namespace) + ".json"
+    }
 
-    package func notes(on namespace: String) -> LocalMetadata {
-        let json: JSON = FileBytes.read(notesFile(namespace)).flatMap { JSON(parsing: $0) } ?? .null
+    package func localMetadata(ofNamespace namespace: String) -> LocalMetadata {
+        let json: JSON = FileBytes.read(localMetadataPath(namespace)).flatMap { JSON(parsing: $0) } ?? .null
         var notes = LocalMetadata(
             typedDirectory: json["directory"].text, isEjected: json["ejected"].bool == true)
         for volume in json["volumes"].list {
@@ -145,7 +152,7 @@ package struct KnownProjects {
         ])
         let files: [(path: String, content: [UInt8])] = [
             (paths.projectIdentityFile(identity.namespace), identity.item.encoded()),
-            (notesFile(identity.namespace), json.bytes),
+            (localMetadataPath(identity.namespace), json.bytes),
         ]
         for (path, content) in files where FileBytes.read(path) != content {
             try PrivateDirectory.make(paths.composeDirectory, in: paths)

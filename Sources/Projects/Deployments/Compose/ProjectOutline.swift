@@ -52,7 +52,7 @@ package struct ProjectOutline {
         isChosenByName = true
     }
 
-    package init(_ compose: AppliedCompose) {
+    package init(_ compose: LoadedComposeProject) {
         let project: ComposeProject = compose.plan.project
         (name, namespace, source) = (project.dockerName, compose.plan.namespace, compose.source)
         for volume in project.namedVolumes where !volume.isExternal {
@@ -89,7 +89,7 @@ package struct ProjectOutline {
                 service.needs = whole.configuration.needs.map(\.workload)
                 service.volumes = own.configuration.namedVolumes().filter { volumeNames[$0] != nil }
                 service.anonymousVolumes = ProjectOutline.anonymousVolumes(
-                    of: own, in: whole, besides: declared)
+                    of: own, in: whole, excluding: declared)
                 service.hasState = whole.configuration.consistency != .none
                 service.hasReplicas = whole.configuration.placement.count != .number(0)
                 service.image = own.configuration.image.name
@@ -102,7 +102,7 @@ package struct ProjectOutline {
     /// Returns the service's anonymous volumes. Declared volumes are excluded, because their names can equal those generated for
     /// anonymous volumes, such as `web_data` mounted at `/data`.
     private static func anonymousVolumes(
-        of service: ComposeWorkload, in whole: AppliedWorkload, besides declared: Set<String>
+        of service: ComposeWorkload, in whole: AppliedWorkload, excluding declared: Set<String>
     ) -> [String] {
         let owner: WorkloadName = service.configuration.workload
         return whole.configuration.images.flatMap(\.volumes).compactMap { volume in
@@ -112,7 +112,7 @@ package struct ProjectOutline {
         }
     }
 
-    package mutating func chooseByName() {
+    package mutating func selectAllExistingServices() {
         isChosenByName = true
         for index in services.indices { services[index].isActive = true }
     }
@@ -217,7 +217,7 @@ extension WorkloadSpec {
     /// Whether the spec came from a compose file. The source file's name is checked too, because earlier releases recorded no networks.
     package var isFromCompose: Bool {
         composeOrigin != nil || !networks.isEmpty
-            || ComposeDirectory.isDefaultFileName(String(source.split(separator: "/").last ?? ""))
+            || ComposeProjectFiles.isDefaultFileName(String(source.split(separator: "/").last ?? ""))
     }
 }
 
@@ -225,11 +225,11 @@ extension WorkloadSpec {
 
 extension ProjectOutline {
     package var item: CBOR {
-        func optional(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
+        func textOrNull(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         let rows: [CBOR] = services.map {
             .array([
-                .text($0.name), .text($0.workload.name), optional($0.program), .bool($0.isActive),
-                optional($0.containerName),
+                .text($0.name), .text($0.workload.name), textOrNull($0.program), .bool($0.isActive),
+                textOrNull($0.containerName),
                 .texts($0.needs.map(\.name)), .texts($0.follows.map(\.name)), .texts($0.volumes),
                 .texts($0.anonymousVolumes),
                 .bool($0.hasState), .text($0.image), .bool($0.hasUnnamedImage), .bool($0.hasReplicas),
@@ -237,7 +237,7 @@ extension ProjectOutline {
             ])
         }
         return .array([
-            .text(name), .text(namespace), optional(source), .array(rows),
+            .text(name), .text(namespace), textOrNull(source), .array(rows),
             .textKeyedMap(volumeNames, as: CBOR.text), .bool(isChosenByName),
         ])
     }

@@ -5,14 +5,14 @@ import Planning
 
 extension ComposeContainer {
     private init(_ json: JSON) {
-        func label(_ key: String) -> String {
-            json["Config"]["Labels"][DockerVolumes.composeLabel + key].text ?? ""
+        func composeLabelValue(_ key: String) -> String {
+            json["Config"]["Labels"][DockerVolumeCopier.composeLabel + key].text ?? ""
         }
         self.init(
             id: json["Id"].text ?? "", name: String((json["Name"].text ?? "").drop { $0 == "/" }),
-            service: label("service"))
-        isOneOff = label("oneoff").lowercased() == "true"
-        fileOptions = label("project.config_files").split(separator: ",")
+            service: composeLabelValue("service"))
+        isOneOff = composeLabelValue("oneoff").lowercased() == "true"
+        fileOptions = composeLabelValue("project.config_files").split(separator: ",")
             .map { "-f " + ShellWord.quoted(String($0)) }.joined(separator: " ")
         image = json["Image"].text ?? ""
         isRunning = json["State"]["Running"].bool == true
@@ -34,7 +34,7 @@ extension ComposeContainer {
     package static func all(of project: String, _ docker: DockerClient) throws(CommandError)
         -> [ComposeContainer]
     {
-        let filter = "label=\(DockerVolumes.composeLabel)project=\(project)"
+        let filter = "label=\(DockerVolumeCopier.composeLabel)project=\(project)"
         let ids: [String] = try docker.run(["ps", "--all", "--quiet", "--filter", filter]).reversed()
         guard !ids.isEmpty else { return [] }
         guard

@@ -17,7 +17,7 @@ package struct DockerClient {
         // Find the real `docker` binary, because the name may be a symbolic link to mesh. Do so for `sudo docker` too, because
         // `sudo` drops the variable that bypasses those links.
         let words: [String] = Spelling.splitCommandLine(line).map {
-            $0 == "docker" ? RealDocker.program($0) ?? $0 : $0
+            $0 == "docker" ? RealDockerLocator.programPath($0) ?? $0 : $0
         }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = words.first, program != "docker",
@@ -27,7 +27,7 @@ package struct DockerClient {
                 "\"\(words.first ?? "")\" isn't installed, so nothing was changed",
                 fix: "install docker, or specify its command with --docker")
         }
-        command = ["env", RealDocker.bypass] + words
+        command = ["env", RealDockerLocator.bypass] + words
     }
 
     /// Creates a client, and throws if the docker engine doesn't respond.
@@ -82,7 +82,7 @@ package struct DockerClient {
     }
 
     /// Runs docker with another program's output piped to its standard input. Throws if either program fails.
-    func pipeInput(_ words: [String], from source: Source) throws(CommandError) {
+    func pipeInput(_ words: [String], from source: PipeSource) throws(CommandError) {
         let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
             try run(
                 words, through: ExternalToolRun.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
@@ -109,11 +109,11 @@ package struct DockerClient {
     }
 
     /// Runs docker, and returns the SHA-256 of its output. The output also goes to the descriptor, if there is one.
-    func digest(of words: [String], writingTo descriptor: Int32? = nil) throws(CommandError) -> String {
+    func outputDigest(of words: [String], writingTo descriptor: Int32? = nil) throws(CommandError) -> String {
         var hash = SHA256.Incremental()
         let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { output in
             var isOpen: Bool = descriptor != nil
-            DockerClient.read(output) { bytes in
+            DockerClient.readChunks(output) { bytes in
                 hash.update(bytes)
                 // Keep hashing after a failed write, because tar stops reading at the end of the archive, before any padding.
                 if isOpen, let descriptor { isOpen = FileBytes.write(bytes, to: descriptor) }
@@ -127,7 +127,7 @@ package struct DockerClient {
     /// Copies an image from docker into mesh's image store.
     ///
     /// - Parameter replaces: whether to assign `name` to the image even if it already refers to another image.
-    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore, replaces: Bool = false)
+    package func importImage(_ id: String, as name: ImageName, in store: ImageStore, replaces: Bool = false)
         throws -> StoredImage
     {
         try store.paths.makeImageDirectories()
@@ -145,7 +145,7 @@ package struct DockerClient {
             saved.images[0].source, as: name, assignsName: replaces || store.image(name) == nil)
     }
 
-    package enum Source {
+    package enum PipeSource {
         /// A tar archive created with these options. tar sees the file owners as they appear inside the images.
         case files([String])
         case docker([String])
@@ -153,13 +153,13 @@ package struct DockerClient {
 
     /// Copies bytes from `output` to `input` until either side closes. The programs' exit codes report any failure.
     private static func copyBytes(_ output: Int32, to input: Int32) {
-        read(output) { FileBytes.write($0, to: input) }
+        readChunks(output) { FileBytes.write($0, to: input) }
     }
 
     /// Reads a descriptor in chunks until end of file.
     ///
     /// - Parameter take: receives each chunk, and returns false to stop reading.
-    private static func read(_ output: Int32, take: ([UInt8]) -> Bool) {
+    private static func readChunks(_ output: Int32, take: ([UInt8]) -> Bool) {
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         while true {
             let count = Glibc.read(output, &buffer, buffer.count)

@@ -25,7 +25,7 @@ package struct DockerImportRecord {
 
     package var isUnfinished: Bool { !stopped.isEmpty || !volumes.isEmpty && runs != nil }
 
-    private static func file(of namespace: String, _ paths: MeshPaths) -> String {
+    private static func recordPath(of namespace: String, _ paths: MeshPaths) -> String {
         "\(paths.state)/moves-in/\(namespace)"
     }
 
@@ -34,7 +34,7 @@ package struct DockerImportRecord {
     /// - Parameter locks: whether to take the project's import lock, waiting for any other import. The lock is held until this
     ///   process exits.
     package init(of namespace: String, _ paths: MeshPaths, locks: Bool) throws(CommandError) {
-        file = DockerImportRecord.file(of: namespace, paths)
+        file = DockerImportRecord.recordPath(of: namespace, paths)
         if locks {
             try PrivateDirectory.make(FilePath.directory(of: file), in: paths)
             flock(open(file + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600), LOCK_EX)
@@ -54,11 +54,15 @@ package struct DockerImportRecord {
     }
 
     /// Deletes the record, after the project has been moved back to docker.
-    package static func delete(_ namespace: String, _ paths: MeshPaths) { unlink(file(of: namespace, paths)) }
+    package static func delete(_ namespace: String, _ paths: MeshPaths) {
+        unlink(recordPath(of: namespace, paths))
+    }
 
     /// Records the containers' state before the import. Entries from an interrupted attempt are preserved, because they hold the
     /// original state.
-    package mutating func begin(_ containers: [ComposeContainer], volumes: [String]) throws(CommandError) {
+    package mutating func recordImportStart(_ containers: [ComposeContainer], volumes: [String])
+        throws(CommandError)
+    {
         let known = Set(stopped.map(\.id))
         stopped += containers.filter { !known.contains($0.id) }.map { ($0.id, $0.restart, $0.isRunning) }
         (self.volumes, runs) = (volumes, nil)
@@ -71,10 +75,10 @@ package struct DockerImportRecord {
         throws(CommandError)
     {
         (runs, self.project, containerNames) = (containers.map(\.run), project, containers.map(\.name))
-        try add(imports)
+        try addImportedVolumes(imports)
     }
 
-    package mutating func add(_ new: [ImportedVolume]) throws(CommandError) {
+    package mutating func addImportedVolumes(_ new: [ImportedVolume]) throws(CommandError) {
         imports =
             imports.filter { old in !new.contains { $0.title == old.title || $0.name == old.name } } + new
         try save()
@@ -92,7 +96,9 @@ package struct DockerImportRecord {
     }
 
     /// Restores the restart policies of the stopped containers, and restarts those that were running.
-    package mutating func undo(by docker: DockerClient, among containers: [ComposeContainer])
+    package mutating func restoreStoppedContainers(
+        using docker: DockerClient, existingContainers containers: [ComposeContainer]
+    )
         throws(CommandError)
     {
         (runs, containerNames) = (nil, [])

@@ -44,7 +44,7 @@ package struct DockerSettings {
 
     /// Returns the endpoint of the engine that docker's client would call. As in the client, `DOCKER_HOST` takes precedence over
     /// `DOCKER_CONTEXT`.
-    package func endpoint() throws(CommandError) -> Endpoint {
+    package func engineEndpoint() throws(CommandError) -> Endpoint {
         if let address = variables["DOCKER_HOST"] { return Endpoint(address: address, source: "DOCKER_HOST") }
         guard variables["DOCKER_CONTEXT"] != nil || !isFileBroken else {
             throw CommandError(

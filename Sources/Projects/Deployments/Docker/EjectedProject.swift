@@ -42,7 +42,7 @@ package struct EjectedProject {
     /// The bind mounts whose data isn't at the path that docker will mount. `move` is the volume group that must first be moved
     /// here from another host.
     package private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
-    package private(set) var images: [DockerImage] = []
+    package private(set) var images: [DockerImageExport] = []
     /// Whether at least one workload in `services` is running rather than paused.
     package private(set) var isRunning: Bool = false
     /// The workloads that are running, or that an interrupted command has left paused.
@@ -56,7 +56,7 @@ package struct EjectedProject {
     private var groups: [VolumeGroup] = []
 
     /// - Parameter isLocal: whether to leave volumes of other hosts where they are, instead of moving them here.
-    package init(_ compose: AppliedCompose, _ directories: MeshDirectories, isLocal: Bool) throws {
+    package init(_ compose: LoadedComposeProject, _ directories: MeshDirectories, isLocal: Bool) throws {
         plan = compose.plan
         name = compose.plan.project.dockerName
         paths = directories.paths
@@ -70,7 +70,7 @@ package struct EjectedProject {
             }
         }
         for volume in plan.project.namedVolumes {
-            try add(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
+            try addVolume(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
         }
         let claims =
             try domain?.allHosts().map(\.hostStatus).filter {
@@ -82,16 +82,18 @@ package struct EjectedProject {
             for service in workload.services {
                 noteUntransferredItems(
                     of: service, runningOn: others,
-                    besides: redirectedMounts(of: service, in: workload).map(\.target))
+                    exceptMounts: redirectedMounts(of: service, in: workload).map(\.target))
                 try addBinds(of: service, in: workload)
-                try addStaleBinds(of: service)
+                try addOutdatedBindMounts(of: service)
                 guard let image = addImage(of: service, in: id) else { continue }
                 try addAnonymousVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
             }
         }
     }
 
-    private mutating func addWorkloads(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
+    private mutating func addWorkloads(_ hosts: DomainHosts, _ compose: LoadedComposeProject)
+        throws(CommandError)
+    {
         // Include services of unselected profiles, and services that have been removed from the compose file.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.sanitized($0.key) }
         let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works.filter {
@@ -114,8 +116,9 @@ package struct EjectedProject {
 
     // MARK: Volumes
 
-    private mutating func add(
-        _ meshName: String, as name: String, key: String? = nil, unnamed: EjectedVolume.Mount? = nil
+    private mutating func addVolume(
+        _ meshName: String, as name: String, key: String? = nil,
+        anonymousMount unnamed: EjectedVolume.Mount? = nil
     ) throws {
         let title = "\(plan.namespace)/\(meshName)"
         guard !volumes.contains(where: { $0.name == name }) else { return }
@@ -157,7 +160,7 @@ package struct EjectedProject {
         guard group.copyCandidateHosts(in: try domain.allHosts()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home) and cannot move to this host: "
-                    + (try group.ineligibilityReason(to: hostStatus, domain)),
+                    + (try group.ineligibilityReason(for: hostStatus, domain)),
                 fix: "run this command on \(group.home), or on both hosts with --local")
         }
         return true
@@ -175,7 +178,7 @@ package struct EjectedProject {
 
     /// Adds the bind mounts whose host directory is outdated. After `mesh down` no deployment order records where their data is,
     /// so the directory's marker is read instead.
-    private mutating func addStaleBinds(of service: ComposeWorkload) throws {
+    private mutating func addOutdatedBindMounts(of service: ComposeWorkload) throws {
         guard let view = try domain?.volumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
             guard
@@ -223,7 +226,8 @@ package struct EjectedProject {
     }
 
     private mutating func addAnonymousVolumes(
-        of service: ComposeWorkload, in workload: ComposeWorkload, _ image: DockerImage, isElsewhere: Bool
+        of service: ComposeWorkload, in workload: ComposeWorkload, _ image: DockerImageExport,
+        isElsewhere: Bool
     ) throws {
         let owner = service.configuration.workload
         let mounts = service.configuration.image.volumes
@@ -241,15 +245,15 @@ package struct EjectedProject {
         }
         for target in targets.sorted() {
             let meshName = ComposeWorkload.ImageVolume(owner: owner, target: target).name
-            func mount(_ instance: Int) -> EjectedVolume.Mount {
+            func mountOfInstance(_ instance: Int) -> EjectedVolume.Mount {
                 .init(service: service.service, instance: instance, image: image.tags[0], target: target)
             }
             guard !service.sharesVolumes, !mounts.contains(where: { $0.target == target }) else {
-                try add(meshName, as: "\(name)_\(meshName)", unnamed: mount(1))
+                try addVolume(meshName, as: "\(name)_\(meshName)", anonymousMount: mountOfInstance(1))
                 continue
             }
             if let named = redirectedMounts(of: service, in: workload).first(where: { $0.target == target }) {
-                try add(named.volume, as: "\(name)_\(meshName)", unnamed: mount(1))
+                try addVolume(named.volume, as: "\(name)_\(meshName)", anonymousMount: mountOfInstance(1))
                 continue
             }
             // Each instance has its own anonymous volume, stored in the directory that holds its changes to the image.
@@ -267,7 +271,7 @@ package struct EjectedProject {
                     EjectedVolume(
                         title: "\(target) of \(owner)\(suffix)", directory: directory,
                         name: "\(name)_\(meshName)\(suffix)",
-                        unnamed: mount(instance)))
+                        unnamed: mountOfInstance(instance)))
             }
             if isElsewhere {
                 notes.append(
@@ -280,10 +284,12 @@ package struct EjectedProject {
 
     // MARK: Images
 
-    private mutating func addImage(of service: ComposeWorkload, in workload: WorkloadName) -> DockerImage? {
+    private mutating func addImage(of service: ComposeWorkload, in workload: WorkloadName)
+        -> DockerImageExport?
+    {
         guard let name = try? ImageName(parsing: service.configuration.image.name) else { return nil }
         let built = plan.project.builtImageNames(of: service.service)
-        let image = DockerImage(
+        let image = DockerImageExport(
             name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
             tags: built.isEmpty ? [name.shortName] : built)
         // Don't export an image that is referenced by digest, because docker can get such an image only from a registry.
@@ -294,14 +300,14 @@ package struct EjectedProject {
         }
         guard images[index].digest != image.digest, image.digest != nil else { return image }
         // Prefer the most recently stored image, because an older program may be unable to read the files of a newer program.
-        func arrival(_ image: DockerImage) -> UInt64 {
+        func storedTime(_ image: DockerImageExport) -> UInt64 {
             image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
         }
         let note: String =
             "the services run different images of the name \(name.shortName), and docker gets the latest for all"
         if images[index].digest != nil, !notes.contains(note) { notes.append(note) }
-        if arrival(image) > arrival(images[index]) {
-            images[index] = DockerImage(name: name, digest: image.digest, tags: images[index].tags)
+        if storedTime(image) > storedTime(images[index]) {
+            images[index] = DockerImageExport(name: name, digest: image.digest, tags: images[index].tags)
         }
         return image
     }
@@ -309,7 +315,7 @@ package struct EjectedProject {
     // MARK: Notes on what is not transferred
 
     private mutating func noteUntransferredItems(
-        of service: ComposeWorkload, runningOn others: [String], besides moved: [String]
+        of service: ComposeWorkload, runningOn others: [String], exceptMounts moved: [String]
     ) {
         let keys = plan.project.root["services"]?[service.service]?["x-mesh"]?.entries.map(\.key) ?? []
         if !keys.isEmpty {

@@ -34,7 +34,7 @@ extension ChangePlan {
 
 extension PlannedOperation {
     fileprivate var jsonRows: [JSON] {
-        func row(
+        func operationJSON(
             _ kind: String, _ subjects: [some CustomStringConvertible] = [String](), cause: String? = nil
         ) -> JSON {
             .object([
@@ -43,47 +43,49 @@ extension PlannedOperation {
             ])
         }
         switch self {
-        case .planAgain: return [row("plan-again")]
-        case .joinDomain: return [row("join-domain")]
-        case .makeDirectory(let path): return [row("make-directory", [path])]
-        case .storeKey(_, let volumes, _): return [row("store-key", volumes)]
-        case .deliverEdits(let bind): return [row("deliver-edits", [bind.directory])]
-        case .storeDirectory(let path, _): return [row("store-directory", [path])]
-        case .offerFiles(let archives, _): return [row("offer-files", Set(archives.values.joined()).sorted())]
+        case .planAgain: return [operationJSON("plan-again")]
+        case .joinDomain: return [operationJSON("join-domain")]
+        case .makeDirectory(let path): return [operationJSON("make-directory", [path])]
+        case .storeKey(_, let volumes, _): return [operationJSON("store-key", volumes)]
+        case .deliverEdits(let bind): return [operationJSON("deliver-edits", [bind.directory])]
+        case .storeDirectory(let path, _): return [operationJSON("store-directory", [path])]
+        case .offerFiles(let archives, _):
+            return [operationJSON("offer-files", Set(archives.values.joined()).sorted())]
         case .place(let orders, _):
             return orders.map { order in
                 guard case .run(_, let isStopped, _) = order.subject else {
-                    return row("remove", [order.name], cause: order.cause)
+                    return operationJSON("remove", [order.name], cause: order.cause)
                 }
-                return row(isStopped ? "stop" : "run", [order.name], cause: order.cause)
+                return operationJSON(isStopped ? "stop" : "run", [order.name], cause: order.cause)
             }
-        case .acceptVolumes(let name, _, _): return [row("accept-volumes", [name.description])]
-        case .placeHost: return [row("share-duty")]
-        case .restartInstance(let slot): return [row("restart-instance", [slot])]
+        case .acceptVolumes(let name, _, _): return [operationJSON("accept-volumes", [name.description])]
+        case .placeHost: return [operationJSON("share-duty")]
+        case .restartInstance(let slot): return [operationJSON("restart-instance", [slot])]
         case .awaitState(let state):
-            return [row(state.awaitsHealth ? "await-health" : "await-start", [state.name])]
-        case .awaitEnd(let names, _): return [row("await-end", names)]
+            return [operationJSON(state.awaitsHealth ? "await-health" : "await-start", [state.name])]
+        case .awaitEnd(let names, _): return [operationJSON("await-end", names)]
         case .sweepArchives(let specs), .removeFiles(let specs):
-            return [row("remove-unused-files", specs.map(\.workload))]
-        case .awaitNeed(let need, _): return [row("await-need", [need.workload])]
+            return [operationJSON("remove-unused-files", specs.map(\.workload))]
+        case .awaitNeed(let need, _): return [operationJSON("await-need", [need.workload])]
         case .discardData(let data, let host):
             return [
-                row(
+                operationJSON(
                     "discard-data", data.volumes + data.removedStates.map(\.description),
                     cause: host.map { "on \($0)" })
             ]
-        case .endRuns(let runs, _): return [row("end-runs", runs.map(\.workload))]
+        case .endRuns(let runs, _): return [operationJSON("end-runs", runs.map(\.workload))]
         case .awaitDiscard, .confirmEnd, .report, .fail, .remark, .unlessFailed: return []
-        case .project(.installFiles): return [row("install-files")]
-        case .project(.invite): return [row("invite")]
-        case .project(.stopDocker): return [row("stop-docker")]
-        case .project(.copyFromDocker(let move)): return [row("copy-from-docker", move.volumes.keys.sorted())]
-        case .project(.writeFiles(let names)): return [row("write-files", names)]
-        case .project(.keepSources): return [row("keep-sources")]
-        case .project(.awaitSites(let names)): return [row("await-sites", names)]
-        case .project(.setAlerts): return [row("set-alerts")]
-        case .project(.removeData(let volumes)): return [row("remove-data", volumes)]
-        case .project(.runOnce(let run)): return [row("run-once", [run.name])]
+        case .project(.installFiles): return [operationJSON("install-files")]
+        case .project(.invite): return [operationJSON("invite")]
+        case .project(.stopDocker): return [operationJSON("stop-docker")]
+        case .project(.copyFromDocker(let move)):
+            return [operationJSON("copy-from-docker", move.volumes.keys.sorted())]
+        case .project(.writeFiles(let names)): return [operationJSON("write-files", names)]
+        case .project(.keepSources): return [operationJSON("keep-sources")]
+        case .project(.awaitSites(let names)): return [operationJSON("await-sites", names)]
+        case .project(.setAlerts): return [operationJSON("set-alerts")]
+        case .project(.removeData(let volumes)): return [operationJSON("remove-data", volumes)]
+        case .project(.runOnce(let run)): return [operationJSON("run-once", [run.name])]
         }
     }
 }

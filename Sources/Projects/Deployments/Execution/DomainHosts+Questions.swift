@@ -46,7 +46,9 @@ extension DomainHosts {
     }
 
     /// Returns whether any of these workloads is ordered to run, on this host or in its domain.
-    package static func runsAny(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws -> Bool {
+    package static func isAnyOrderedToRun(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws
+        -> Bool
+    {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
         try domain?.waitUntilSynced()
@@ -68,7 +70,7 @@ extension PathOwners {
         for host in try domain.allHosts() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
             guard host.isAlive, host.hostStatus.details.lineages != nil,
-                let found = PathOwners.queryPaths(
+                let found = PathOwners.queryPathExistence(
                     of: name, about: asked, until: deadline, domain.runner.paths)
             else {
                 hasUnknown = true
@@ -80,7 +82,7 @@ extension PathOwners {
         }
     }
 
-    private static func queryPaths(
+    private static func queryPathExistence(
         of host: String, about asked: [String], until deadline: Int, _ paths: MeshPaths
     )
         -> [UInt8]?

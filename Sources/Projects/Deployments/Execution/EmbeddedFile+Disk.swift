@@ -25,10 +25,12 @@ extension EmbeddedFile {
     static func all(ofVolume title: String, _ paths: MeshPaths) -> [EmbeddedFile] {
         var room: Int = Limits.carriedBytesMaximum
         let name = String(title.drop { $0 != "/" }.dropFirst())
-        return all(at: "\(paths.volumesDirectory)/\(title)", as: name, &room) ?? []
+        return readRecursively(at: "\(paths.volumesDirectory)/\(title)", as: name, &room) ?? []
     }
 
-    private static func all(at path: String, as name: String, _ room: inout Int) -> [EmbeddedFile]? {
+    private static func readRecursively(at path: String, as name: String, _ room: inout Int)
+        -> [EmbeddedFile]?
+    {
         guard FileStatus(path)?.isDirectory == true else {
             guard let file = EmbeddedFile(at: path, as: name, if: { _ in true }), file.content.count <= room
             else {
@@ -39,7 +41,9 @@ extension EmbeddedFile {
         }
         var found: [EmbeddedFile] = []
         for entry in FileBytes.entryNames(inDirectory: path) {
-            guard let files = all(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
+            guard let files = readRecursively(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else {
+                return nil
+            }
             found += files
         }
         return found.isEmpty ? nil : found

@@ -54,9 +54,9 @@ package struct PlanExecutor {
     }
 
     /// Plans a command without running it.
-    package mutating func preview(_ intent: Intent) throws -> ChangePlan {
+    package mutating func makePlan(for intent: Intent) throws -> ChangePlan {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PlanExecutor.statusMilliseconds
-        var gatherer = try FactGatherer(directories, source: source)
+        var gatherer = try PlannerFactGatherer(directories, source: source)
         var facts: DomainFacts = try gatherer.facts(for: intent)
         while true {
             switch Planner().plan(intent, facts) {
@@ -67,7 +67,7 @@ package struct PlanExecutor {
                 for question in questions { facts.answers[question] = try gatherer.answer(question) }
             case .refusal(let refusal):
                 guard refusal.mayBeTransient, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
-                    throw refusal.error(directories.paths)
+                    throw refusal.commandError(directories.paths)
                 }
                 usleep(UInt32(RunnerClient.clockRecheck) * 1_000)
                 let answers: [PlanQuestion: PlanAnswer] = facts.answers
@@ -77,14 +77,15 @@ package struct PlanExecutor {
         }
     }
 
-    package mutating func run(_ first: Intent) throws {
+    package mutating func planAndExecute(_ first: Intent) throws {
         var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
         let earlier: WorkloadOutcomes = outcomes
         if case .run = intent {} else { try RunnerClient.replaceIfOutdated(directories) }
         while true {
-            let found: ChangePlan = try preview(intent)
+            let found: ChangePlan = try makePlan(for: intent)
             (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
-            if found.needsImageHost(for: intent), let domain = DomainHosts.connectIfRunning(directories.paths)
+            if found.needsImageServer(for: intent),
+                let domain = DomainHosts.connectIfRunning(directories.paths)
             {
                 ImageServerWorkload.startServer(domain.runner)
             }
@@ -147,20 +148,22 @@ package struct PlanExecutor {
         case .place(let orders, let scope):
             guard try submitOrders(orders, in: scope) else { return .outdated(orders.map(\.name)) }
         case .placeHost(let name, let duty, let labels, let scope):
-            try hosts(of: scope).changeHostSettings(name) { ($0.duty, $0.labels) = (duty, labels) }
-        case .restartInstance(let slot): try InstanceRestart.run(slot, try hosts(of: .host).runner, &outcomes)
+            try hostsClient(for: scope).changeHostSettings(name) { ($0.duty, $0.labels) = (duty, labels) }
+        case .restartInstance(let slot):
+            try InstanceRestart.restartInstance(slot, try hostsClient(for: .host).runner, &outcomes)
         case .acceptVolumes(let name, let scope, let notice):
-            let hosts: DomainHosts = try hosts(of: scope)
+            let hosts: DomainHosts = try hostsClient(for: scope)
             if let group = try hosts.volumeGroup(of: name) {
                 try VolumeRecovery.acceptBlockedVolumes(group, hosts)
             }
             UserNotices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
-            try hosts(of: scope).waitUntilInstancesExit(names)
-            try GatewayWait(hosts: try hosts(of: scope)).waitUntilPortsClosed(names)
+            try hostsClient(for: scope).waitUntilInstancesExit(names)
+            try GatewayPortWaiter(hosts: try hostsClient(for: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
-            if scope == .domain, let host = try hosts(of: scope).unresponsiveHosts(running: name).first {
+            if scope == .domain, let host = try hostsClient(for: scope).unresponsiveHosts(running: name).first
+            {
                 outcomes.addFailure(
                     name,
                     "may still run on \(host), which doesn't answer; it ends once that host is reachable",
@@ -173,12 +176,13 @@ package struct PlanExecutor {
         case .endRuns(let runs, let timeout): try OneOffRuns.stop(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
         case .discardData(let data, nil): remarks += try data.discardLocalData(directories)
-        case .discardData(let data, let host?): remarks += try hosts(of: .domain).discard(data, on: host)
-        case .awaitDiscard(let volumes): try hosts(of: .domain).waitUntilUnlisted(volumes)
+        case .discardData(let data, let host?):
+            remarks += try hostsClient(for: .domain).discard(data, on: host)
+        case .awaitDiscard(let volumes): try hostsClient(for: .domain).waitUntilNoHostReports(volumes)
         case .sweepArchives(let specs):
             ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
         case .removeFiles(let specs):
-            SecretAndConfigTracking.removeSecrets(of: specs, in: paths)
+            SecretAndConfigTracking.removeUnusedSecrets(of: specs, in: paths)
             ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
             RegistryCredentialStore(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
@@ -199,14 +203,14 @@ package struct PlanExecutor {
     }
 
     private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {
-        guard let reason = try hosts(of: scope).waitForDependency(need) else { return }
+        guard let reason = try hostsClient(for: scope).waitForDependency(need) else { return }
         outcomes.addFailure(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",
             fix: "see mesh logs \(need.workload)")
     }
 
     /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
-    private mutating func hosts(of scope: OrderScope) throws -> DomainHosts {
+    private mutating func hostsClient(for scope: OrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.connectOrStart(directories)
         guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
@@ -230,7 +234,7 @@ package struct PlanExecutor {
     }
 
     private mutating func submitOrders(_ orders: [PlannedOrder], in scope: OrderScope) throws -> Bool {
-        let hosts: DomainHosts = try hosts(of: scope)
+        let hosts: DomainHosts = try hostsClient(for: scope)
         processes = try processes ?? hosts.runner.runningProcesses()
         let entries: [DomainHosts.BatchEntry] = try orders.map { order in
             var entry = DomainHosts.BatchEntry(order.subject, expecting: order.expected)
@@ -252,20 +256,23 @@ package struct PlanExecutor {
     }
 
     private mutating func wait(for state: AwaitedState) throws {
-        let hosts: DomainHosts = try hosts(of: state.scope)
+        let hosts: DomainHosts = try hostsClient(for: state.scope)
         processes = try processes ?? hosts.runner.runningProcesses()
-        let wait = StateWait(state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
+        let wait = WorkloadStateWaiter(
+            state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
         var outcome: DomainHosts.DeploymentOutcome = try wait.waitForOutcome()
         var refused: Set<String> = []
         while case .failed = outcome, !state.movable.isEmpty,
             let home = try hosts.fetchAcceptedOrder(.order(state.name))?.spec?.placement.home,
             refused.insert(home).inserted
         {
-            let move: ChangePlan = try preview(.rehome(state.name, movable: state.movable, refused: refused))
+            let move: ChangePlan = try makePlan(
+                for: .rehome(state.name, movable: state.movable, refused: refused))
             guard !move.operations.isEmpty, case .done = try run(move.operations) else { break }
             outcome = try wait.waitForOutcome()
         }
-        if case .failed = outcome, state.acceptsOnlyInstance, case let reset = try preview(.reset(state)),
+        if case .failed = outcome, state.acceptsOnlyInstance,
+            case let reset = try makePlan(for: .reset(state)),
             !reset.operations.isEmpty, case .done = try run(reset.operations)
         {
             outcome = try wait.waitForOutcome()
@@ -275,12 +282,13 @@ package struct PlanExecutor {
 }
 
 extension PlanRefusal {
-    func error(_ paths: MeshPaths) -> CommandError {
+    func commandError(_ paths: MeshPaths) -> CommandError {
         switch self {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
         case .noHome(let reason, let spec): reason.commandError(for: spec)
         case .blockedEdits(let edits, let bind, let mount):
-            EditAdvice(bind, mount, here: ImageServerWorkload.localHostName(paths) ?? "").error(of: edits)
+            BlockedEditAdvice(bind, mount, here: ImageServerWorkload.localHostName(paths) ?? "").error(
+                of: edits)
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",
@@ -295,7 +303,7 @@ extension PlanRefusal {
 
 extension ChangePlan {
     /// Returns whether other hosts may have to fetch images from this host.
-    fileprivate func needsImageHost(for intent: Intent) -> Bool {
+    fileprivate func needsImageServer(for intent: Intent) -> Bool {
         if case .apply = intent { return true }
         guard case .project(.runOnce(let run))? = operations.last else { return false }
         return run.host != nil

@@ -13,5 +13,5 @@ package protocol ProjectSource: AnyObject {
 
     /// Returns the path from which the content of `path` can currently be read. The result differs from `path` for received files
     /// that aren't installed yet.
-    func location(of path: String) -> String
+    func readablePath(for path: String) -> String
 }

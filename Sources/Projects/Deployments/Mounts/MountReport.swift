@@ -4,7 +4,7 @@ import HostSupport
 import Identity
 import Workloads
 
-extension AppliedMounts {
+extension MountClassification {
     /// Returns a table of all mounts and their roles.
     ///
     /// - Parameter data: the data settings of each workload.
@@ -13,7 +13,7 @@ extension AppliedMounts {
         var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
         for (workload, mount) in all {
             table.addRow([
-                workload.description, mount.target, source(of: mount),
+                workload.description, mount.target, sourceDescription(of: mount),
                 roleDescription(of: mount, data[workload] ?? VolumeDataSettings()),
             ])
         }
@@ -26,7 +26,7 @@ extension AppliedMounts {
                 let volume: String = if case .named(let name) = mount.source { name } else { mount.volume }
                 return .object([
                     "workload": .text(workload.description), "target": .text(mount.target),
-                    "source": .text(source(of: mount)),
+                    "source": .text(sourceDescription(of: mount)),
                     "role": .text(mount.role.rawValue),
                     "volume": volume.isEmpty ? .null : .text("\(workload.namespace)/\(volume)"),
                     "says": .text(roleDescription(of: mount, data[workload] ?? VolumeDataSettings())),
@@ -46,7 +46,7 @@ extension AppliedMounts {
         }
     }
 
-    private func source(of mount: Mount) -> String {
+    private func sourceDescription(of mount: Mount) -> String {
         if case .named(let name) = mount.source { name } else { mount.path ?? "the image" }
     }
 

@@ -18,7 +18,7 @@ package enum HostWorkloadSharing {
                 return []
             }
             return (RunnerBootUnit().enableAtBoot().map { ["note: \($0)"] } ?? [])
-                + share(with: domain, directories)
+                + shareStandaloneWorkloads(with: domain, directories)
         } catch {
             return ["note: this host will not participate in its domain until the next mesh apply: \(error)"]
         }
@@ -27,7 +27,9 @@ package enum HostWorkloadSharing {
     /// Transfers the workloads that this host runs under its own deployment orders to the domain, as far as its operator key permits.
     ///
     /// - Returns: messages for the user who has invited or joined.
-    package static func share(with domain: DomainHosts, _ directories: MeshDirectories) -> [String] {
+    package static func shareStandaloneWorkloads(with domain: DomainHosts, _ directories: MeshDirectories)
+        -> [String]
+    {
         do {
             let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner)
                 .placedWorkloads()
@@ -38,7 +40,7 @@ package enum HostWorkloadSharing {
             }
             try domain.waitUntilSynced()
             var executor = PlanExecutor(directories)
-            try executor.run(.share)
+            try executor.planAndExecute(.share)
             var names: [WorkloadName] = []
             for case .place(let orders, _) in executor.plan?.operations ?? [] {
                 names += orders.map(\.name).filter { !IdentityPattern.meshOwn.matches($0) }

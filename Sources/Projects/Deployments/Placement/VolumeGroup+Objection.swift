@@ -5,7 +5,7 @@ import HostClient
 import Placement
 
 extension VolumeGroup {
-    package func ineligibilityReason(to status: HostStatus, _ hosts: DomainHosts) throws -> String {
+    package func ineligibilityReason(for status: HostStatus, _ hosts: DomainHosts) throws -> String {
         if try !HostStatusLookup.isAlive(status.host, hosts) { return "the host is not responding" }
         if !isSupported(by: status) { return "the host's mesh release cannot move volumes" }
         return meetsConditions(status)

@@ -57,7 +57,7 @@ package struct ProjectExport {
         }
         var seen: Set<String> = []
         for source in applied where seen.insert(source.digest).inserted {
-            try add(source.digest, of: specs.filter { $0.appliedSource?.digest == source.digest })
+            try addArchive(source.digest, usedBy: specs.filter { $0.appliedSource?.digest == source.digest })
         }
         for spec in specs where spec.appliedSource == nil {
             notes.append("the files of \(spec.workload) are not stored")
@@ -66,7 +66,7 @@ package struct ProjectExport {
 
     /// Adds the files of one archive. A namespace may hold workloads from several applies, so the archive is skipped, with a
     /// note, if one of its files differs from a file that was already added.
-    private mutating func add(_ digest: String, of specs: [WorkloadSpec]) throws(CommandError) {
+    private mutating func addArchive(_ digest: String, usedBy specs: [WorkloadSpec]) throws(CommandError) {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {
             return notes.append("no reachable host has the files of \(names)")
@@ -92,7 +92,7 @@ package struct ProjectExport {
                 return placed
             }
         }
-        notes += source.fixedPaths.compactMap { note(onFixed: $0, in: archive) }
+        notes += source.fixedPaths.compactMap { absolutePathNote(for: $0, in: archive) }
     }
 
     /// Returns the archive's entries with later edits applied. A restart delivers edited files inside the deployment orders,
@@ -106,7 +106,7 @@ package struct ProjectExport {
                 let inside: String = MountRoles.absolutePath(
                     MountRoles.relativePath(origin.path, to: spec.sourceDirectory), in: "/" + directory)
                 let paths: [String] = [
-                    AppliedSources.outsideDirectory + origin.path, String(inside.dropFirst()),
+                    ProjectSourceArchiver.outsideDirectory + origin.path, String(inside.dropFirst()),
                 ]
                 guard
                     let index = paths.lazy.compactMap({ path in applied.firstIndex { $0.path == path } })
@@ -121,8 +121,11 @@ package struct ProjectExport {
         return edited
     }
 
-    private func note(onFixed path: String, in archive: FileArchive) -> String? {
-        guard let entry = archive.entries.first(where: { $0.path == AppliedSources.outsideDirectory + path })
+    private func absolutePathNote(for path: String, in archive: FileArchive) -> String? {
+        guard
+            let entry = archive.entries.first(where: {
+                $0.path == ProjectSourceArchiver.outsideDirectory + path
+            })
         else {
             return
                 "the files refer to their directory \(path) by absolute path, "

@@ -25,10 +25,10 @@ struct IgnoredFiles {
     /// Returns whether `path` is ignored. The last rule that matches the path or one of its parent directories decides.
     func isIgnored(_ path: String) -> Bool {
         let names: [String] = path.split(separator: "/").map(String.init)
-        return rules.last { IgnoredFiles.matches($0.parts, names) }?.isException == false
+        return rules.last { IgnoredFiles.patternMatches($0.parts, names) }?.isException == false
     }
 
-    private static func matches(_ parts: [String], _ names: [String]) -> Bool {
+    private static func patternMatches(_ parts: [String], _ names: [String]) -> Bool {
         // The possible numbers of path components matched by the pattern's parts so far.
         var ends: Set<Int> = [0]
         for (index, part) in parts.enumerated() {

@@ -59,7 +59,7 @@ package final class ProjectReceiver {
             flock(lock, LOCK_EX)
         }
         _ = try? removeTree(coming)
-        do { try receive() } catch {
+        do { try receiveFiles() } catch {
             cleanUp()
             throw error
         }
@@ -69,7 +69,7 @@ package final class ProjectReceiver {
     package static func readFrame() throws -> [UInt8] {
         let broken = CommandError(
             "the project upload was incomplete, so nothing was changed", fix: "try again")
-        func take(_ count: Int) throws -> [UInt8] {
+        func readExactly(_ count: Int) throws -> [UInt8] {
             var (bytes, filled): ([UInt8], Int) = ([UInt8](repeating: 0, count: count), 0)
             while filled < count {
                 let size: Int = bytes[filled...].withUnsafeMutableBytes {
@@ -80,11 +80,12 @@ package final class ProjectReceiver {
             }
             return bytes
         }
-        let prefix: [UInt8] = try take(LengthPrefix.byteCount)
-        return try take(try LengthPrefix.bodyLength(in: prefix, atMost: 2 * Limits.projectBytesMaximum) ?? 0)
+        let prefix: [UInt8] = try readExactly(LengthPrefix.byteCount)
+        return try readExactly(
+            try LengthPrefix.bodyLength(in: prefix, atMost: 2 * Limits.projectBytesMaximum) ?? 0)
     }
 
-    private func receive() throws {
+    private func receiveFiles() throws {
         try Directory.createWithParents("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
         while case let frame = try ProjectReceiver.readFrame(),
             let part = frame.first.flatMap(SentProject.FrameKind.init),
@@ -115,7 +116,7 @@ package final class ProjectReceiver {
     /// Prepares this process to read the staged files as the sender did, and changes to their directory.
     ///
     /// - Returns: a note for each writable bind mount.
-    package func changeDirectory(_ paths: MeshPaths) throws -> [String] {
+    package func enterStagingDirectory(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
@@ -128,7 +129,7 @@ package final class ProjectReceiver {
                 FilePath.directory(of: "\(stagingDirectory)/\(path)"), mode: 0o755, parentMode: 0o755)
             symlink("\(top)/\(path)", "\(stagingDirectory)/\(path)")
         }
-        try changeDirectory(stagingDirectory)
+        try enterProjectDirectory(under: stagingDirectory)
         return project.binds.map { bind in
             let name: String = MountRoles.relativePath("/" + bind, to: "/" + project.directory)
             return "note: ./\(name) "
@@ -142,10 +143,10 @@ package final class ProjectReceiver {
     }
 
     /// Moves the staged files into the project's permanent directory, from which the command reads them afterwards.
-    package func install() throws {
-        try install(seeding: newBinds, sparing: spared)
+    package func installStagedFiles() throws {
+        try installFiles(initializingBinds: newBinds, preserving: spared)
         isInstalled = true
-        try changeDirectory(top)
+        try enterProjectDirectory(under: top)
     }
 
     /// Installs the files that the sender has edited since the last apply. Prints a note instead if no deployed workload was
@@ -155,19 +156,19 @@ package final class ProjectReceiver {
             return UserNotices.send(
                 "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
         }
-        try install(seeding: [], sparing: spared, keepsOwnEdits: true)
+        try installFiles(initializingBinds: [], preserving: spared, keepsOwnEdits: true)
     }
 
     /// Returns where the content of `path` can currently be read: in the staging directory, if the file was sent but isn't
     /// installed yet.
-    package func location(of path: String) -> String {
+    package func readablePath(of path: String) -> String {
         guard !isInstalled, path.hasPrefix(top + "/") else { return path }
         let inner = String(path.dropFirst(top.count + 1))
         return kept[inner] != nil || newBinds.contains(where: inner.isWithin(path:))
             ? "\(stagingDirectory)/\(inner)" : path
     }
 
-    private func changeDirectory(_ currentTop: String) throws {
+    private func enterProjectDirectory(under currentTop: String) throws {
         let directory: String = "\(currentTop)/\(project.directory)"
         guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
         func moved(_ text: String) -> String {
@@ -220,7 +221,7 @@ package final class ProjectReceiver {
 
     // MARK: Installing files
 
-    private func hash(at path: String) -> String? {
+    private func contentHash(at path: String) -> String? {
         (try? FileArchive.Entry(at: "\(top)/\(path)", as: path, followsLink: false)).flatMap { $0 }
             .map { FileArchive.digest(of: $0.content) }
     }
@@ -228,7 +229,9 @@ package final class ProjectReceiver {
     /// Moves the staged files into the permanent directory, and deletes unmodified files that are no longer sent.
     ///
     /// - Parameter keepsOwnEdits: whether to preserve a file that was changed only on this host, instead of failing the command.
-    private func install(seeding binds: [String], sparing unsent: [String], keepsOwnEdits: Bool = false)
+    private func installFiles(
+        initializingBinds binds: [String], preserving unsent: [String], keepsOwnEdits: Bool = false
+    )
         throws
     {
         let list: String = top + "/sent"
@@ -236,22 +239,23 @@ package final class ProjectReceiver {
             (FileBytes.read(list, limit: Limits.projectBytesMaximum) ?? []).split(separator: 0).map {
                 String(decoding: $0, as: UTF8.self)
             })
-        func isAsSent(_ path: String) -> Bool {
-            hash(at: path).map { former.contains("\($0) \(path)") } == true
+        func isUnchangedSinceSent(_ path: String) -> Bool {
+            contentHash(at: path).map { former.contains("\($0) \(path)") } == true
         }
         let files: [String: String] = kept.filter { !$0.value.isDirectory }.mapValues(\.hash)
         let changed: [String] = files.filter { path, sent in
-            hash(at: path) != sent && !(keepsOwnEdits && former.contains("\(sent) \(path)"))
+            contentHash(at: path) != sent && !(keepsOwnEdits && former.contains("\(sent) \(path)"))
         }.keys.sorted()
         // Check that a path resolves inside the project, because a service may have replaced a directory of its writable bind
         // mount with a symbolic link.
-        func isInside(_ path: String) -> Bool {
+        func resolvesInsideProject(_ path: String) -> Bool {
             FilePath.resolvingSymlinks(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
         }
         for path in changed + binds {
             let location: String = "\(top)/\(path)"
-            guard isInside(path),
-                files[path] == nil || FileStatus(location, followsLink: false) == nil || isAsSent(path)
+            guard resolvesInsideProject(path),
+                files[path] == nil || FileStatus(location, followsLink: false) == nil
+                    || isUnchangedSinceSent(path)
             else {
                 throw CommandError(
                     "\(location) was changed on this host, so nothing was applied",
@@ -273,14 +277,14 @@ package final class ProjectReceiver {
             try installInitialFiles(bind)
         }
         for gone in former.subtracting(present).map(path(in:)) where files[gone] == nil {
-            if isInside(gone), isAsSent(gone) { unlink("\(top)/\(gone)") }
+            if resolvesInsideProject(gone), isUnchangedSinceSent(gone) { unlink("\(top)/\(gone)") }
         }
-        for (path, entry) in kept where entry.isDirectory && isInside(path) {
+        for (path, entry) in kept where entry.isDirectory && resolvesInsideProject(path) {
             try Directory.createWithParents("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
         // Skip files that have left the staging directory, because a file inside a new writable bind mount was moved with that mount.
         for path in changed where FileStatus("\(stagingDirectory)/\(path)", followsLink: false) != nil {
-            try move(path, to: path)
+            try moveStagedFile(path, to: path)
         }
         guard DurableFileOperations.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
         try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
@@ -297,12 +301,12 @@ package final class ProjectReceiver {
         }
         let foreign: [(path: String, owner: String)] =
             geteuid() == 0 ? [] : owners.filter { $0.path.isWithin(path: bind) }
-        guard !foreign.isEmpty else { return try move(bind, to: bind) }
+        guard !foreign.isEmpty else { return try moveStagedFile(bind, to: bind) }
         // Change the owners under a temporary name next to the destination, because an unprivileged user can rename another
         // user's directory only within its parent.
         let draft: String = bind + ".mesh-seed"
         _ = try UserNamespaceCommands.removeTrees(["\(top)/\(draft)"])
-        try move(bind, to: draft)
+        try moveStagedFile(bind, to: draft)
         for (owner, entries) in Dictionary(grouping: foreign, by: \.owner) {
             let places: [String] = entries.map { "\(top)/\(draft)\($0.path.dropFirst(bind.count))" }
             for start in stride(from: 0, to: places.count, by: 100) {
@@ -321,7 +325,7 @@ package final class ProjectReceiver {
         }
     }
 
-    private func move(_ path: String, to target: String) throws {
+    private func moveStagedFile(_ path: String, to target: String) throws {
         try Directory.createWithParents(
             FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
         guard rename("\(stagingDirectory)/\(path)", "\(top)/\(target)") == 0 else {

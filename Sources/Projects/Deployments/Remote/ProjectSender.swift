@@ -19,14 +19,14 @@ package struct ProjectSender {
     package private(set) var project: SentProject
     /// The files and directories to send, each with its ignore patterns.
     private var sources: [(part: SentProject.FrameKind, path: String, ignored: IgnoredFiles)] = []
-    @Boxed private var compose: AppliedCompose?
+    @Boxed private var compose: LoadedComposeProject?
     private var writable: [String] = []
 
     /// - Parameters:
     ///   - named: the command's files as absolute paths, including the files that were found by default if none was specified.
     ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
     package init(
-        _ workloads: [AppliedWorkload], compose: AppliedCompose?, otherFiles: [String],
+        _ workloads: [AppliedWorkload], compose: LoadedComposeProject?, otherFiles: [String],
         named: SentProject.CommandLineFiles,
         words: [String], runs: Bool
     ) throws(CommandError) {
@@ -34,7 +34,7 @@ package struct ProjectSender {
         let others: [String] = otherFiles + workloads.map(\.spec.source).filter { $0 != compose?.source }
         let origin: String =
             compose?.plan.project.directory
-            ?? AppliedSources.commonDirectory(of: others.map(FilePath.directory(of:)))
+            ?? ProjectSourceArchiver.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
         // Use the project name that is written in the compose files. The name is part of the bind mount paths on the remote host,
         // and those paths must stay the same if the project is renamed.
@@ -45,8 +45,8 @@ package struct ProjectSender {
         project.identity = compose?.plan.project.identity
         project.named = SentProject.CommandLineFiles(
             files: try named.files.map(relativePath), composeFiles: try named.composeFiles.map(relativePath),
-            envFiles: named.envFiles.map { MountRoles.relativePath(sendingPath(of: $0), to: origin) })
-        let mounted: Set<String> = findMounts(of: workloads)
+            envFiles: named.envFiles.map { MountRoles.relativePath(uploadPath(of: $0), to: origin) })
+        let mounted: Set<String> = addBindMounts(of: workloads)
         let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.inputFiles))
         for path in read.subtracting(mounted).sorted() where FileStatus(path)?.isDirectory == false {
             if !named.envFiles.contains(path) { _ = try relativePath(path) }
@@ -61,7 +61,7 @@ package struct ProjectSender {
         project.ownUser = users.contains("\(geteuid())") ? nil : geteuid()
         if let compose { addVariables(of: compose) }
         let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
-        for case let build? in services.map(\.build) { try add(build) }
+        for case let build? in services.map(\.build) { try addBuildFiles(build) }
         for case .output(let command) in services.flatMap({
             $0.files.map(\.content) + ($0.build.map { Array($0.secrets.values) } ?? [])
         }) {
@@ -72,13 +72,13 @@ package struct ProjectSender {
 
     /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.
     private func isSentWithProject(_ path: String) -> Bool {
-        unresolvedPath(path).isWithin(path: project.origin)
-            || project.remotePath(of: path) != nil && compose?.refersAbsolutely(path) == false
+        pathUnderProjectOrigin(path).isWithin(path: project.origin)
+            || project.remotePath(of: path) != nil && compose?.refersByAbsolutePath(to: path) == false
     }
 
     /// Rewrites a resolved path to start with `project.origin`. This is needed because `project.origin` may be a symbolic link,
     /// while non-compose files are identified by their real paths.
-    private func unresolvedPath(_ path: String) -> String {
+    private func pathUnderProjectOrigin(_ path: String) -> String {
         let real: String = FilePath.resolvingSymlinks(project.origin)
         return real != project.origin && path.isWithin(path: real)
             ? project.origin + path.dropFirst(real.count) : path
@@ -90,21 +90,21 @@ package struct ProjectSender {
                 "cannot send \(path) to another host with the project",
                 fix: "use a path relative to the project directory, with at most two ../", exitCode: 2)
         }
-        return MountRoles.relativePath(unresolvedPath(path), to: project.origin).nonEmpty ?? "."
+        return MountRoles.relativePath(pathUnderProjectOrigin(path), to: project.origin).nonEmpty ?? "."
     }
 
     /// Returns the path under which a file is sent. A file given by `--env-file` may be anywhere, so if necessary it is placed
     /// next to the project's directory.
-    private func sendingPath(of path: String) -> String {
+    private func uploadPath(of path: String) -> String {
         isSentWithProject(path)
-            ? unresolvedPath(path)
+            ? pathUnderProjectOrigin(path)
             : MountRoles.absolutePath("../env" + path.replacing("/", with: "_"), in: project.origin)
     }
 
     /// Adds the sources of the workloads' bind mounts to the files to send.
     ///
     /// - Returns: the source paths that are single files, or that refer to the remote host's own files.
-    private mutating func findMounts(of workloads: [AppliedWorkload]) -> Set<String> {
+    private mutating func addBindMounts(of workloads: [AppliedWorkload]) -> Set<String> {
         var isReadOnly: [String: Bool] = [:]
         for workload in workloads {
             for volume in workload.configuration.images.flatMap(\.volumes) {
@@ -140,15 +140,15 @@ package struct ProjectSender {
             "warning: \(path) isn't sent, since \(reason); the other host keeps its existing files")
     }
 
-    private mutating func addVariables(of compose: AppliedCompose) {
+    private mutating func addVariables(of compose: LoadedComposeProject) {
         project.variables = compose.inputs.usedVariables(usesHome: false)
         project.variables["HOME"] = nil
-        for name in ["COMPOSE_PROJECT_NAME", ComposeInputs.exportVariable] {
+        for name in ["COMPOSE_PROJECT_NAME", ComposeInputTracker.exportVariable] {
             project.variables[name] = compose.inputs.shell[name]
         }
     }
 
-    private mutating func add(_ build: ComposeBuild) throws(CommandError) {
+    private mutating func addBuildFiles(_ build: ComposeBuild) throws(CommandError) {
         var files: [String] = build.directories.values.filter { $0.hasPrefix("/") }
         for case .copy(let path) in build.secrets.values { files.append(path) }
         if build.isLocal {
@@ -179,7 +179,7 @@ package struct ProjectSender {
     }
 
     /// Returns a `DIGEST PATH` entry, as in the receiver's `sent` file, for each sent file that a workload reads or mounts read-only.
-    package func sentListEntries(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
+    package func sentFileManifest(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
         var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
             read.insert(MountRoles.absolutePath(path, in: workload.spec.directory))
@@ -187,7 +187,7 @@ package struct ProjectSender {
         var lines: Set<String> = []
         for source in sources where source.part == .kept && read.contains(source.path) {
             guard let top = project.remotePath(of: source.path) else { continue }
-            try walk(source.path, as: top, source.ignored, .kept) { entry in
+            try forEachArchiveEntry(source.path, as: top, source.ignored, .kept) { entry in
                 if entry.kind != .directory {
                     lines.insert("\(FileArchive.digest(of: entry.content)) \(entry.path)")
                 }
@@ -201,7 +201,7 @@ package struct ProjectSender {
     /// Serializes the project and its files.
     ///
     /// - Parameter send: called with each frame.
-    package func write(by send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
+    package func writeFrames(using send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
         try send(project.encoded())
         // Track the sent paths to avoid duplicates. A file that mesh reads may also be part of a writable bind mount's initial content.
         var sent: Set<String> = []
@@ -209,8 +209,8 @@ package struct ProjectSender {
             if part == .context { sent = [] }
             var (batch, bytes): ([FileArchive.Entry], Int) = ([], 0)
             for source in sources where source.part == part {
-                guard let top = project.remotePath(of: sendingPath(of: source.path)) else { continue }
-                try walk(source.path, as: top, source.ignored, part) {
+                guard let top = project.remotePath(of: uploadPath(of: source.path)) else { continue }
+                try forEachArchiveEntry(source.path, as: top, source.ignored, part) {
                     (entry) throws(CommandError) in
                     guard entry.kind == .directory || sent.insert(entry.path).inserted else { return }
                     batch.append(entry)
@@ -225,7 +225,7 @@ package struct ProjectSender {
         try send([SentProject.FrameKind.end.rawValue])
     }
 
-    private func walk(
+    private func forEachArchiveEntry(
         _ root: String, as top: String, _ ignored: IgnoredFiles, _ part: SentProject.FrameKind,
         _ take: (FileArchive.Entry) throws(CommandError) -> Void
     ) throws(CommandError) {

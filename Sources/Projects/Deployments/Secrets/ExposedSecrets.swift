@@ -14,7 +14,7 @@ import Workloads
 package enum ExposedSecrets {
     /// Returns a message that lists the names (never the values) of the secrets that `host` may have read, or an empty string if
     /// there are none. Call this while the node still knows the host.
-    package static func note(of host: KnownHost, in paths: MeshPaths) -> String {
+    package static func exposureWarning(for host: KnownHost, in paths: MeshPaths) -> String {
         // If the host has an operator key, assume that it could read all workloads, because the key may cover more names than the
         // host may run.
         let names: [IdentityPattern] =

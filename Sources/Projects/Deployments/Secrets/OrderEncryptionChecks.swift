@@ -47,7 +47,9 @@ package enum OrderEncryptionChecks {
     }
 
     /// Returns a note if hosts that aren't allowed to run these workloads will be able to read their deployment orders.
-    package static func note(of applied: [WorkloadName], _ paths: MeshPaths) throws -> String? {
+    package static func unencryptedOrdersNote(for applied: [WorkloadName], _ paths: MeshPaths) throws
+        -> String?
+    {
         guard let domain = DomainHosts.connectIfRunning(paths) else { return nil }
         let names: [WorkloadName] = applied.filter(domain.mayOperate)
         let all = try domain.allHosts()

@@ -18,16 +18,16 @@ package struct SOPSFile {
         let mark = "ENC[AES256_GCM,"
         guard bytes.contains(mark.utf8) else { return nil }
         let lines = String(decoding: bytes, as: UTF8.self).lines
-        func has(_ start: String) -> Bool { lines.contains { $0.drop { $0 == " " }.hasPrefix(start) } }
+        func hasLine(_ start: String) -> Bool { lines.contains { $0.drop { $0 == " " }.hasPrefix(start) } }
         if case .object(let members)? = JSON(parsing: bytes) {
             guard JSON.object(members)["sops"]["mac"].text?.hasPrefix(mark) == true else { return nil }
             // SOPS wraps a file of unknown format in a JSON object with only the keys `data` and `sops`.
             format = members.map(\.key) == ["data", "sops"] && !path.hasSuffix(".json") ? .binary : .json
         } else if lines.contains(where: { $0.hasPrefix("sops_mac=" + mark) }) {
             format = .dotenv
-        } else if lines.contains("sops:"), has("mac: " + mark) {
+        } else if lines.contains("sops:"), hasLine("mac: " + mark) {
             format = .yaml
-        } else if lines.contains("[sops]"), has("mac ") {
+        } else if lines.contains("[sops]"), hasLine("mac ") {
             format = .ini
         } else {
             return nil
@@ -63,7 +63,7 @@ package struct SOPSFile {
     }
 
     /// Decrypts an env file with the semantics of `sops exec-env`: quotes, `$` and `#` are literal characters, and `\n` is a newline.
-    private func literalVariables() throws(CommandError) -> [UInt8] {
+    private func decryptAsLiteralEnvFile() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
         for line in String(decoding: try SecretCommandRunner.output(of: decryptionCommand()), as: UTF8.self)
@@ -74,8 +74,8 @@ package struct SOPSFile {
             let name = String(line[..<end])
             let value = String(line[line.index(after: end)...].replacing("\\n", with: "\n"))
             SecretCommandRunner.registerForMasking(value)
-            text += DotEnv.line(name, value)
-            if (try? DotEnv.read(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
+            text += DotEnv.assignmentLine(name, value)
+            if (try? DotEnv.parse(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
                 changed.append(name)
             }
         }
@@ -93,7 +93,7 @@ package struct SOPSFile {
     /// env file syntax.
     static func decryptEnvFile(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         let file = SOPSFile(bytes, at: path)
-        if let file, file.format == .dotenv { return try file.literalVariables() }
+        if let file, file.format == .dotenv { return try file.decryptAsLiteralEnvFile() }
         guard let file, [.yaml, .json].contains(file.format) else {
             return try decryptIfNeeded(bytes, at: path)
         }
@@ -112,7 +112,7 @@ package struct SOPSFile {
             case .text, .bool, .number: value = member.value.text ?? member.value.description
             }
             SecretCommandRunner.registerForMasking(value)
-            text += DotEnv.line(member.key, value)
+            text += DotEnv.assignmentLine(member.key, value)
         }
         return Array(text.utf8)
     }

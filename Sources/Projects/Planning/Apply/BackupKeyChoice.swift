@@ -21,7 +21,7 @@ struct BackupKeyChoice {
 
     /// Sets the key id of a spec whose backups have no password. If possible, the key of the destination's other backups or the
     /// spec's previous key is reused. Otherwise a new key is generated and shown to the user.
-    mutating func assignKey(_ spec: inout WorkloadSpec, after former: WorkloadSpec?) {
+    mutating func assignKey(_ spec: inout WorkloadSpec, previousSpec former: WorkloadSpec?) {
         guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
         else {
             return
@@ -54,7 +54,7 @@ struct BackupKeyChoice {
     }
 
     private func newKey() -> String {
-        let bytes: [UInt8] = draft.deriveBytes()
+        let bytes: [UInt8] = draft.derivePseudorandomBytes()
         return (0..<5).map { (group: Int) -> String in Array(bytes[group * 4..<group * 4 + 4]).hex }
             .joined(separator: "-")
     }

@@ -39,7 +39,7 @@ struct BindOrigins {
 
     /// Throws if a new bind mount of a parent directory would start without the data of an existing bind mount inside it. The new
     /// mount starts from the user's directory, so the existing data must be stored there.
-    func validate(absorbed: [String: String]) throws(PlanRefusal) {
+    func validateMergedBinds(_ absorbed: [String: String]) throws(PlanRefusal) {
         for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
             guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
             let home: String = spec.placement.home
@@ -88,7 +88,7 @@ struct BindOrigins {
     }
 
     private func hasContent(_ mount: Mount, of spec: WorkloadSpec) -> Bool {
-        runningHost(of: mount, in: spec) != nil || hasFilesHere(mount)
+        hostThatLastUsed(mount, in: spec) != nil || hasFilesHere(mount)
     }
 
     private func hasFilesHere(_ mount: Mount) -> Bool {
@@ -96,7 +96,7 @@ struct BindOrigins {
     }
 
     /// Returns the other hosts on which `path` exists. Returns nil if no responding host has it and some host didn't respond.
-    private mutating func hosts(with path: String) -> [String]? {
+    private mutating func otherHosts(withPath path: String) -> [String]? {
         if owners == nil, case .pathOwners(let found)? = draft.ask(.pathOwners(absent)) { owners = found }
         return owners?.hosts[path] ?? (owners?.hasUnknown == false ? [] : nil)
     }
@@ -115,7 +115,7 @@ struct BindOrigins {
         let spec: WorkloadSpec = workload.spec
         let volume: String = spec.qualifiedName(ofVolume: mount.volume)
         var origin: Mount.Origin? = mount.origin
-        if let former = formerMount(like: mount, in: spec) {
+        if let former = deployedMount(matching: mount, in: spec) {
             return former.origin?.host == here
                 ? former.origin.map { known in
                     var moved: Mount.Origin = known
@@ -139,7 +139,7 @@ struct BindOrigins {
             return origin
         }
         let group: HomeGroup = homes.homeGroup(of: workload.specWithDataVolumes)
-        var host: String? = runningHost(of: mount, in: spec)
+        var host: String? = hostThatLastUsed(mount, in: spec)
         if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
             // Mark the origin of an empty directory as optional, so that the home host needn't have the directory. A path outside
@@ -162,7 +162,7 @@ struct BindOrigins {
     }
 
     /// Returns a currently deployed mount of the same data, if any.
-    private func formerMount(like mount: Mount, in spec: WorkloadSpec) -> Mount? {
+    private func deployedMount(matching mount: Mount, in spec: WorkloadSpec) -> Mount? {
         guard mount.isBackedByImplicitVolume else {
             return standing[spec.workload]?.mounts.first {
                 $0.pinsWorkloadToHost && $0.target == mount.target && $0.program == mount.program
@@ -180,7 +180,7 @@ struct BindOrigins {
 
     /// Returns the host on which the deployed workload used this mount's data before the mount had its current role, or nil if no
     /// such host is known.
-    private func runningHost(of mount: Mount, in spec: WorkloadSpec) -> String? {
+    private func hostThatLastUsed(_ mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {
                 $0.isBackedByImplicitVolume && $0.target == mount.target && $0.source == mount.source
@@ -227,7 +227,7 @@ struct BindOrigins {
             homes.commonHomeHosts(of: group.volumes)
             ?? homes.projectHome(of: spec.workload, view).map { [$0] }
         if !draft.exists(path), !path.isWithin(path: spec.directory) {
-            guard let owners = hosts(with: path) else { return nil }
+            guard let owners = otherHosts(withPath: path) else { return nil }
             guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }
         }
         guard fixed?.contains(here) ?? !isStoredOnAnyHost(group.volumes), status.duty == .open || fixed != nil
@@ -236,7 +236,7 @@ struct BindOrigins {
         }
         guard case .missing(let isCreatable) = draft.state(of: path) else { return here }
         guard isCreatable else { return nil }
-        draft.makeDirectory(path)
+        draft.planDirectoryCreation(path)
         draft.plan.notes.append(
             "note: \(path) doesn't exist on any host, and is created as a new directory on \(here)")
         return here

@@ -13,16 +13,19 @@ struct FileEmbedder {
 
     func withFilesAdded(to workload: AppliedWorkload, in scope: OrderScope) -> AppliedWorkload {
         var result: AppliedWorkload =
-            scope == .host ? embeddingForHost(workload) : embeddingForDomain(workload)
+            scope == .host ? withFilesEmbeddedForHost(workload) : withFilesEmbeddedForDomain(workload)
         // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
         result.spec.pinImageDigests()
-        result.spec.fileOrigins = origins(
-            from: workload, to: result, on: scope == .host ? "" : draft.facts.domain?.localHostName ?? "")
+        result.spec.fileOrigins = embeddedFileOrigins(
+            original: workload, embedded: result,
+            on: scope == .host ? "" : draft.facts.domain?.localHostName ?? "")
         return result
     }
 
     /// Returns the original locations of the user's files that were embedded in the spec as volumes.
-    private func origins(from applied: AppliedWorkload, to carrying: AppliedWorkload, on host: String)
+    private func embeddedFileOrigins(
+        original applied: AppliedWorkload, embedded carrying: AppliedWorkload, on host: String
+    )
         -> [EmbeddedFileSource]
     {
         let spec: WorkloadSpec = applied.spec
@@ -51,7 +54,7 @@ struct FileEmbedder {
 
     /// Embeds the files for a standalone host, which needs only the files that mesh generates. A file with a non-root owner is
     /// embedded only if mesh runs as root, because no other user can recreate it.
-    private func embeddingForHost(_ applied: AppliedWorkload) -> AppliedWorkload {
+    private func withFilesEmbeddedForHost(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         var room: Int = Limits.carriedBytesMaximum / 16
         for file in applied.compose?.files ?? [] where draft.facts.isRoot || file.owner ?? "0:0" == "0:0" {
@@ -64,7 +67,7 @@ struct FileEmbedder {
 
     /// Embeds the files for a domain. Paths that aren't embedded must exist on the workload's host. A named volume with data is
     /// never embedded, even if it is mounted read-only.
-    private func embeddingForDomain(_ applied: AppliedWorkload) -> AppliedWorkload {
+    private func withFilesEmbeddedForDomain(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         workload.spec.paths += workload.configuration.devices.map(\.hostDeviceName)
         guard !workload.configuration.images.isEmpty else { return workload }

@@ -40,7 +40,7 @@ struct NameOwnershipCheck {
         let taken: [PlacedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
             names.contains($0.workload)
         }
-        guard taken.isEmpty else { throw refusal(of: taken, domain.view.hosts) }
+        guard taken.isEmpty else { throw nameInUseRefusal(for: taken, domain.view.hosts) }
         // Ignore workloads that already have a deployment order on this host, because this command doesn't start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
             !draft.boolAnswer(.knowsDomain)
@@ -51,7 +51,9 @@ struct NameOwnershipCheck {
             fix: "apply it again once more hosts are reachable (mesh ps --wide), or apply it on one of them")
     }
 
-    private func refusal(of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness])
+    private func nameInUseRefusal(
+        for works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
+    )
         -> PlanRefusal
     {
         let own: [String] = works.map(\.workload).filter { facts.own.orders[$0] != nil }.map(\.description)

@@ -23,7 +23,9 @@ package struct NetworkLinks {
     ///
     /// - Returns: the members that may call the workload, each with a shared network.
     @discardableResult
-    package func link(_ configuration: inout WorkloadConfiguration, in networks: [NetworkMembership])
+    package func addNetworkRules(
+        _ configuration: inout WorkloadConfiguration, in networks: [NetworkMembership]
+    )
         throws(PlanRefusal) -> [(WorkloadName, String)]
     {
         guard !members.isEmpty else { return [] }
@@ -68,8 +70,8 @@ package struct NetworkLinks {
     /// profile or file.
     ///
     /// - Parameter removed: the services that the command removes.
-    static func linkSiblings(
-        of workloads: inout [AppliedWorkload], besides removed: [WorkloadName] = [], _ draft: PlanDraft
+    static func linkToDeployedServices(
+        _ workloads: inout [AppliedWorkload], excluding removed: [WorkloadName] = [], _ draft: PlanDraft
     ) throws(PlanRefusal) {
         let links = NetworkLinks(workloads.map(\.spec))
         let namespaces = Set(links.members.map(\.workload.namespace))
@@ -80,7 +82,7 @@ package struct NetworkLinks {
             })
         for index in workloads.indices {
             let networks: [NetworkMembership] = workloads[index].spec.networks
-            try siblings.link(&workloads[index].configuration, in: networks)
+            try siblings.addNetworkRules(&workloads[index].configuration, in: networks)
         }
         try links.addOrders(for: siblings.members.map(\.workload), draft)
     }
@@ -93,7 +95,7 @@ package struct NetworkLinks {
                 let before = spec.decodedConfiguration
             else { continue }
             var after: WorkloadConfiguration = before
-            try link(&after, in: spec.networks)
+            try addNetworkRules(&after, in: spec.networks)
             guard after != before else { continue }
             let isSibling: Bool = members.contains { $0.workload.namespace == name.namespace }
             guard isStopped || canReplaceOrder(spec, in: scope, draft),

@@ -28,7 +28,7 @@ struct ProjectPlanner {
         }
         let selected: Set<WorkloadName> = Set(workloads.map(\.spec.workload))
         for index in workloads.indices where options.ignoresMissingNeeds {
-            workloads[index].spec.needs = draft.satisfiableNeeds(
+            workloads[index].spec.needs = draft.satisfiableDependencies(
                 workloads[index].spec.needs, starting: selected)
         }
         if options.lifecycle.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: selected.sorted()) }
@@ -36,12 +36,12 @@ struct ProjectPlanner {
             throw .alertsNeedManager
         }
         try NameOwnershipCheck(draft).validate(project.workloads.map(\.spec))
-        try prepare(workloads)
+        try addPreparatoryOperations(workloads)
         let kept: [WorkloadSpec] = workloads.map(\.spec).filter {
             options.keepsExisting && currentSpec(of: $0.workload) != nil
         }
         workloads.removeAll { options.keepsExisting && currentSpec(of: $0.spec.workload) != nil }
-        draft.addFiles(of: workloads.map(\.spec.workload), in: project)
+        draft.addFileOperations(for: workloads.map(\.spec.workload), in: project)
         draft.add(.project(.keepSources))
         try StaleDirectoryCheck(draft).validateMounts(of: workloads)
         BindDirectoryRetention(draft, isReceived: project.isReceived).retainDirectories(&workloads)
@@ -49,18 +49,18 @@ struct ProjectPlanner {
         guard draft.openQuestions.isEmpty else { return }
 
         let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
-        try NetworkLinks.linkSiblings(of: &workloads, besides: orphans, draft)
-        var directories = ProjectDirectories(draft)
+        try NetworkLinks.linkToDeployedServices(&workloads, excluding: orphans, draft)
+        var directories = ProjectDirectoryArchiver(draft)
         let parts: [ScopedWorkload] = scopedWorkloads(workloads, &directories)
         guard draft.openQuestions.isEmpty else { return }
         var rollout = Rollout(draft, options)
         rollout.computeGroupKeys(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
         for spec in StartDependency.sorted(kept, by: { $0 }) {
-            try rollout.addKeepingSpec(spec, in: scope(of: spec.workload))
+            try rollout.addStepsWithDeployedSpec(for: spec, in: scope(of: spec.workload))
         }
-        for part in parts { try rollout.add(part.workload, in: part.scope, &homes) }
+        for part in parts { try rollout.addStep(for: part.workload, in: part.scope, &homes) }
         for scope in OrderScope.allCases {
-            try EditDelivery(draft, scope).planDeliveries(for: rollout.specs(in: scope)) { spec in
+            try BindEditDeliveryPlanner(draft, scope).planDeliveries(for: rollout.specs(in: scope)) { spec in
                 project.workloads.first { $0.spec.workload == spec.workload }?.spec.sourceDirectory
             }
         }
@@ -75,8 +75,8 @@ struct ProjectPlanner {
             // yet that would protect them.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
-        stopFormerWriters(of: rollout.newVolumes)
-        removeRelays(replacedIn: parts)
+        stopOrphansWriting(to: rollout.newVolumes)
+        removeUnneededPortRelays(of: parts)
         rollout.addOperations()
         let waits: [PlannedOperation] = (options.awaitedNeeds + rollout.dependenciesOfUnchanged).map {
             .awaitNeed($0, scope(of: $0.workload))
@@ -95,27 +95,30 @@ struct ProjectPlanner {
     }
 
     /// Adds the preparatory operations. Each changes the project or the domain, and is therefore followed by `planAgain`.
-    private func prepare(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
-        func step(_ operations: PlannedOperation...) { draft.plan.operations += operations + [.planAgain] }
-        if project.isStaged { step(.project(.installFiles)) }
-        if facts.couldJoin { step(.joinDomain) }
+    private func addPreparatoryOperations(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
+        func addThenReplan(_ operations: PlannedOperation...) {
+            draft.plan.operations += operations + [.planAgain]
+        }
+        if project.isStaged { addThenReplan(.project(.installFiles)) }
+        if facts.couldJoin { addThenReplan(.joinDomain) }
         if let docker = options.docker {
             let move = try DockerImportPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
-            step(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
+            addThenReplan(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
         }
-        if options.invitations > 0 { step(.project(.invite(hosts: options.invitations))) }
+        if options.invitations > 0 { addThenReplan(.project(.invite(hosts: options.invitations))) }
 
         let operated: [AppliedWorkload] = workloads.filter { facts.mayOperate($0.spec.workload) }
         noteLocalOnlyWorkloads(workloads.map(\.spec.workload).filter { !facts.mayOperate($0) })
         guard !operated.isEmpty else { return }
         let names = Set(operated.map(\.spec.workload))
-        let sharing = WorkloadSharing(names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
+        let sharing = WorkloadDomainTransfer(
+            names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
         if let name = sharing.duplicates.first(where: names.contains) {
             throw .invalid(
                 "this host has a local duplicate of \(name), which the domain also runs; nothing was changed",
                 fix: "remove the duplicate first: mesh rm \(name)")
         }
-        if try sharing.addOperations() { step() }
+        if try sharing.addOperations() { addThenReplan() }
     }
 
     private func noteLocalOnlyWorkloads(_ names: [WorkloadName]) {
@@ -135,20 +138,20 @@ struct ProjectPlanner {
     /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
     private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomeAssignments
     {
-        func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
+        func domainScopedSpecs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
             workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
         }
         let works: [PlacedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
-        let applied: [WorkloadSpec] = specs(of: workloads)
+        let applied: [WorkloadSpec] = domainScopedSpecs(of: workloads)
         var homes = VolumeHomeAssignments(standing: works, applied: applied)
         if let domain = facts.domain {
             homes.findProjectGroups(deployedSpecs: draft.domainSpecs, hosts: domain.view.hosts)
         }
         if let domain = facts.domain, applied.contains(where: { !$0.mounts.isEmpty }) {
             var origins = BindOrigins(domain, applied: applied.map(\.workload), draft)
-            try origins.validate(absorbed: project.absorbed)
+            try origins.validateMergedBinds(project.absorbed)
             origins.resolveOrigins(&workloads, &homes)
-            homes.updateAppliedSpecs(specs(of: workloads))
+            homes.updateAppliedSpecs(domainScopedSpecs(of: workloads))
         }
         let volumes = Set(applied.flatMap(\.volumes))
         for split in VolumeHomeConflict.conflicts(in: works) where volumes.contains(split.volume) {
@@ -163,7 +166,9 @@ struct ProjectPlanner {
         let scope: OrderScope
     }
 
-    private func scopedWorkloads(_ workloads: [AppliedWorkload], _ directories: inout ProjectDirectories)
+    private func scopedWorkloads(
+        _ workloads: [AppliedWorkload], _ directories: inout ProjectDirectoryArchiver
+    )
         -> [ScopedWorkload]
     {
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), draft)
@@ -172,9 +177,9 @@ struct ProjectPlanner {
         for var workload in StartDependency.sorted(workloads, by: \.spec) {
             let scope: OrderScope = scope(of: workload.spec.workload)
             let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
-            keys.assignKey(&workload.spec, after: current)
-            directories.attachArchives(&workload.spec, after: current, in: scope)
-            addresses.assignAddressing(&workload, after: current, in: scope)
+            keys.assignKey(&workload.spec, previousSpec: current)
+            directories.attachArchives(&workload.spec, previousSpec: current, in: scope)
+            addresses.assignAddressing(&workload, previousSpec: current, in: scope)
             let carrying: AppliedWorkload = FileEmbedder(draft).withFilesAdded(to: workload, in: scope)
             parts += PortPublishing(scope: scope, draft: draft).splitOffPortRelay(carrying, after: current)
                 .map {
@@ -186,7 +191,7 @@ struct ProjectPlanner {
 
     /// Stops services that were removed from the file if a new service uses their volumes. Otherwise the old and new instances of
     /// a renamed service would write to the same data.
-    private func stopFormerWriters(of taken: Set<String>) {
+    private func stopOrphansWriting(to taken: Set<String>) {
         for scope in OrderScope.allCases where !taken.isEmpty {
             var orders: [PlannedOrder] = []
             for name in project.departed where scope == .host || facts.mayOperate(name) {
@@ -215,7 +220,7 @@ struct ProjectPlanner {
     }
 
     /// Removes the port relays of workloads that no longer publish ports, or that now open their ports directly.
-    private func removeRelays(replacedIn parts: [ScopedWorkload]) {
+    private func removeUnneededPortRelays(of parts: [ScopedWorkload]) {
         let kept = Set(parts.map(\.workload.spec.workload))
         for scope in OrderScope.allCases {
             let relays: [WorkloadName] = parts.filter {
@@ -249,7 +254,7 @@ struct ProjectPlanner {
     private func removalOperations(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
         guard !orphans.isEmpty else { return [] }
         return try draft.captureOperations { () throws(PlanRefusal) in
-            try LifecyclePlanner(draft, options.lifecycle).down(orphans, volumes: [])
+            try LifecyclePlanner(draft, options.lifecycle).planDown(orphans, volumes: [])
         }.map { operation in
             // Report orphans on standard error, because scripts parse standard output for the file's own services.
             guard case .confirmEnd(let name, let scope, let text, _) = operation else { return operation }
@@ -273,12 +278,12 @@ struct ProjectPlanner {
 extension PlanDraft {
     /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory that a deployment
     /// order already refers to isn't created, because its data may be on another host.
-    func addFiles(of names: [WorkloadName], in project: Project) {
+    func addFileOperations(for names: [WorkloadName], in project: Project) {
         add(.project(.writeFiles(names)))
         let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {
             state(of: $0) == .missing(isCreatable: true)
         }
         let ordered: Set<String> = missing.isEmpty ? [] : Set(facts.specs.flatMap(\.paths))
-        for path in missing where !ordered.contains(path) { makeDirectory(path) }
+        for path in missing where !ordered.contains(path) { planDirectoryCreation(path) }
     }
 }

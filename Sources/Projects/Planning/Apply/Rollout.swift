@@ -83,10 +83,12 @@ struct Rollout {
             try? assignHomeHost(
                 of: &specs[index], after: draft.spec(of: specs[index].workload, in: .domain), &trial)
         }
-        groupKeys = draft.groupKeys(with: specs)
+        groupKeys = draft.volumeGroupKeys(with: specs)
     }
 
-    mutating func add(_ applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomeAssignments)
+    mutating func addStep(
+        for applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomeAssignments
+    )
         throws(PlanRefusal)
     {
         var workload: AppliedWorkload = applied
@@ -103,7 +105,7 @@ struct Rollout {
         var change = SpecChange(from: old, before, to: workload)
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
-        try draft.requireEnforceableRules(of: spec, after: specs(in: scope), in: scope)
+        try draft.requireEnforceableHTTPRules(of: spec, plannedSpecs: specs(in: scope), in: scope)
         // Force a new version with a new salt if the `init` setting or the addresses changed, because neither affects the version
         // by itself.
         let needsSalt: Bool =
@@ -113,7 +115,7 @@ struct Rollout {
             ?? false
         if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
 
-        var step: Step = self.step(to: spec, change, after: current, in: scope)
+        var step: Step = self.makeStep(to: spec, change, currentOrder: current, in: scope)
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         // Restart only running StatefulSet members one at a time. A member that is down needn't wait, and the others may need it
         // to become ready.
@@ -123,7 +125,9 @@ struct Rollout {
 
     /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
     /// from its file.
-    mutating func addKeepingSpec(_ applied: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+    mutating func addStepsWithDeployedSpec(for applied: WorkloadSpec, in scope: OrderScope)
+        throws(PlanRefusal)
+    {
         for name in [applied.workload, applied.workload.portRelay] {
             guard let current = draft.plannedSubject(of: name, in: scope), var spec = current.spec else {
                 continue
@@ -131,16 +135,16 @@ struct Rollout {
             if name == applied.workload {
                 (spec.placement.count, spec.needs) = (applied.placement.count, applied.needs)
                 if current.isStopped, options.starts {
-                    spec = try EmbeddedFileRefresher(draft, scope, checkout: nil).refreshed(spec)
+                    spec = try EmbeddedFileRefresher(draft, scope, checkout: nil).specWithRefreshedFiles(spec)
                 }
             }
             if current.isStopped { spec.updateClaimTimes(after: spec, wasStopped: true, at: claimTime) }
-            steps.append(step(to: spec, .none, after: current, in: scope))
+            steps.append(makeStep(to: spec, .none, currentOrder: current, in: scope))
         }
     }
 
-    private func step(
-        to spec: WorkloadSpec, _ change: SpecChange, after current: PlacementOrder.Subject?,
+    private func makeStep(
+        to spec: WorkloadSpec, _ change: SpecChange, currentOrder current: PlacementOrder.Subject?,
         in scope: OrderScope
     ) -> Step {
         var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
@@ -166,7 +170,7 @@ struct Rollout {
             change == .none && !isStopped && !hasEnded && !follows
             && facts[scope]?.orphans.contains(spec.workload) != true
             && old?.placement == spec.placement && old?.mounts == spec.mounts
-        step.needsOrder = !step.isSame || needsOrder(although: step, isSameAs: current)
+        step.needsOrder = !step.isSame || needsOrderDespiteSameSpec(step, currentOrder: current)
         if draft.defect == .previewsCrashedAsSame, hasEnded { step.isSame = true }
         if old != nil, change.needsStart || follows { step.stopTimeout = options.lifecycle.stopTimeout }
         if !options.starts {
@@ -174,7 +178,7 @@ struct Rollout {
             step.isUnstarted = change.needsStart || facts[scope]?.orders[spec.workload]?.isUnstarted == true
             step.needsOrder = change != .none || follows || old?.placement.count != spec.placement.count
         } else if let old, change.needsStart, !step.isPortRelay {
-            step.fallback = fallback(of: step, to: old)
+            step.fallback = fallbackOrder(for: step, previousSpec: old)
         }
         return step
     }
@@ -224,14 +228,16 @@ struct Rollout {
                 old.filesGeneration + (options.recreated.contains(old.workload) ? 1 : 0)
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
-        if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty, !keepsInit(old, in: scope) {
+        if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty,
+            !keepsInitProcess(old, in: scope)
+        {
             workload.spec.hasInit = false
         }
     }
 
     /// Returns whether a service started by an earlier release keeps its init process. The service keeps it unless it fails to
     /// start, as one with s6-overlay does.
-    private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
+    private func keepsInitProcess(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
         guard let former, former.hasInit == nil, former.configurationWithoutPeers?.images.isEmpty != true
         else {
             return false
@@ -249,7 +255,9 @@ struct Rollout {
             of: spec, includesJobs: scope == .host || options.lifecycle.followsCompose) == true
     }
 
-    private func needsOrder(although step: Step, isSameAs current: PlacementOrder.Subject?) -> Bool {
+    private func needsOrderDespiteSameSpec(_ step: Step, currentOrder current: PlacementOrder.Subject?)
+        -> Bool
+    {
         guard let old = current?.spec else { return true }
         let spec: WorkloadSpec = step.spec
         guard step.scope == .domain else {
@@ -277,7 +285,7 @@ struct Rollout {
     /// Returns the order to restore if the new version fails, or nil if the previous spec isn't serving or can't be restored. A
     /// scheduled job has no fallback, because its previous version would run again and count as completed. Neither has a spec
     /// with `frozenVolumes`, because an earlier release would overwrite the data with the embedded files.
-    private func fallback(of step: Step, to former: WorkloadSpec) -> PlacementOrder.Subject? {
+    private func fallbackOrder(for step: Step, previousSpec former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,
             let running = facts[step.scope]?.placer.rolloutProgress(of: step.name, in: step.scope).running,
@@ -346,7 +354,7 @@ struct Rollout {
         if draft.defect != .skipsHealthWait {
             state.applyOptions(
                 options.lifecycle, for: step.spec,
-                among: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
+                possibleDependents: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
         }
         draft.acceptReplacedDirectories(of: step.spec, for: &state)
         if movable.contains(step.name), !step.spec.placement.home.isEmpty { state.movable = movable }
@@ -356,7 +364,7 @@ struct Rollout {
     // MARK: Image updates and home host changes
 
     /// Replaces the specs of running workloads with specs that have newer images.
-    static func update(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
+    static func planImageUpdate(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
         var rollout = Rollout(draft)
         for spec in StartDependency.sorted(specs, by: { $0 }) {
             guard case .run(let old, false, let turn)? = draft.plannedSubject(of: spec.workload, in: scope)
@@ -364,7 +372,7 @@ struct Rollout {
                 continue
             }
             var step = Step(scope: scope, spec: spec, turn: turn, change: .restart(["its image"]))
-            step.fallback = rollout.fallback(of: step, to: old)
+            step.fallback = rollout.fallbackOrder(for: step, previousSpec: old)
             rollout.steps.append(step)
         }
         // Don't retry after a conflict, because the specs were derived from the old deployment orders and would undo the other
@@ -375,8 +383,9 @@ struct Rollout {
 
     /// Chooses a new home host for a workload's volume group if the current one rejects it. A workload that must never run twice
     /// is offered to only one host.
-    static func rehome(
-        _ name: WorkloadName, movable: Set<WorkloadName>, refused: Set<String>, _ draft: PlanDraft
+    static func planHomeHostChange(
+        _ name: WorkloadName, movable: Set<WorkloadName>, refusingHosts refused: Set<String>,
+        _ draft: PlanDraft
     ) {
         guard let domain = draft.facts.domain else { return }
         let members: [VolumeGroup.Member] = domain.view.list.works.compactMap { work in

@@ -9,22 +9,22 @@ extension AppliedWorkload {
     {
         let before: [(program: String, image: ImageSettings)] = standingConfiguration.programImages
         let leader: String? = configuration.primaryProgram?.name
-        func former(_ program: String) -> [Volume] {
+        func deployedVolumes(_ program: String) -> [Volume] {
             before.first { $0.program == program }?.image.volumes ?? []
         }
         configuration.image.volumes = configuration.image.volumes.map {
-            withDeployedPath($0, of: "", among: former(""), standing)
+            withDeployedPath($0, of: "", deployedVolumes: deployedVolumes(""), standing)
         }
         for (index, program) in configuration.programs.enumerated() {
             let name: String = program.name == leader ? "" : program.name
             configuration.programs[index].image.volumes = program.image.volumes.map {
-                withDeployedPath($0, of: name, among: former(name), standing)
+                withDeployedPath($0, of: name, deployedVolumes: deployedVolumes(name), standing)
             }
         }
     }
 
     private mutating func withDeployedPath(
-        _ volume: Volume, of program: String, among former: [Volume], _ standing: WorkloadSpec
+        _ volume: Volume, of program: String, deployedVolumes former: [Volume], _ standing: WorkloadSpec
     ) -> Volume {
         guard let old = former.first(where: { $0.target == volume.target }),
             old.isReadOnly == volume.isReadOnly, old.source != volume.source

@@ -25,9 +25,9 @@ package struct DockerImportPlan {
             }
             for theirs in container.mounts {
                 if let mount = service?.mounts.first(where: { $0.target == theirs.target }) {
-                    try match(theirs, of: container, with: mount, &matched, draft)
+                    try matchDockerMount(theirs, of: container, with: mount, &matched, draft)
                 } else if !isSafeToSkip(theirs, by: service) {
-                    throw DockerImportPlan.refusal(theirs, of: container, "nothing")
+                    throw DockerImportPlan.mountMismatchRefusal(theirs, of: container, "nothing")
                 }
             }
         }
@@ -69,19 +69,19 @@ package struct DockerImportPlan {
     {
         guard let service else { return !theirs.isVolume || volumes.values.contains(theirs.source) }
         let isMounted: Bool = service.targets.contains(theirs.target)
-        guard !theirs.isVolume else { return isMounted && isRedirected(theirs) }
+        guard !theirs.isVolume else { return isMounted && isRedirectedByDriverOptions(theirs) }
         return theirs.source.isEmpty || MountRoles.isSystemPath(theirs.source, isReadOnly: !theirs.isWritable)
             || isMounted && !theirs.isWritable
     }
 
-    private func isRedirected(_ theirs: ComposeContainer.Mount) -> Bool {
+    private func isRedirectedByDriverOptions(_ theirs: ComposeContainer.Mount) -> Bool {
         project.redirectedVolumes.contains(theirs.source)
     }
 
     /// Matches a docker mount with its mesh mount, and records the volume to copy.
     ///
     /// - Parameter matched: the docker source found so far for each mesh volume. Two different sources for one volume are an error.
-    private mutating func match(
+    private mutating func matchDockerMount(
         _ theirs: ComposeContainer.Mount, of container: ComposeContainer, with mount: Mount,
         _ matched: inout [String: String], _ draft: PlanDraft
     ) throws(PlanRefusal) {
@@ -98,19 +98,20 @@ package struct DockerImportPlan {
             return
         case .path(let path)
         where theirs.isVolume
-            ? isRedirected(theirs)
+            ? isRedirectedByDriverOptions(theirs)
             : draft.textAnswer(.realPath(path)) == draft.textAnswer(.realPath(theirs.source)):
             return
-        default: throw DockerImportPlan.refusal(theirs, of: container, mount.displayName)
+        default: throw DockerImportPlan.mountMismatchRefusal(theirs, of: container, mount.displayName)
         }
         let title: String = "\(namespace)/\(name)"
         if let other = matched.updateValue(theirs.source, forKey: title), other != theirs.source {
-            throw DockerImportPlan.refusal(theirs, of: container, "\(title), which gets docker's \(other)")
+            throw DockerImportPlan.mountMismatchRefusal(
+                theirs, of: container, "\(title), which gets docker's \(other)")
         }
         volumes[title] = theirs.source
     }
 
-    private static func refusal(
+    private static func mountMismatchRefusal(
         _ theirs: ComposeContainer.Mount, of container: ComposeContainer, _ own: String
     )
         -> PlanRefusal

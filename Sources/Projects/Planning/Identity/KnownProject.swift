@@ -38,7 +38,7 @@ package struct KnownProject: Hashable {
         }.max {
             $0.appliedSource?.time.milliseconds ?? 0 < $1.appliedSource?.time.milliseconds ?? 0
         }?.composeOrigin?.project
-        let inferred: String? = specs.lazy.compactMap(KnownProject.writtenName).first
+        let inferred: String? = specs.lazy.compactMap(KnownProject.inferredProjectName).first
         var earlier = ComposeProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
         // If the recorded identity is an alias, prefer it to the one in the deployment orders. A repeated apply updates the
@@ -51,7 +51,7 @@ package struct KnownProject: Hashable {
     }
 
     /// Infers the project's name from a spec. Earlier releases used the lowercase project name as the prefix of network names.
-    private static func writtenName(of spec: WorkloadSpec) -> String? {
+    private static func inferredProjectName(from spec: WorkloadSpec) -> String? {
         let candidates: [String] = spec.networks.filter { !$0.isNamed }.map(\.network).flatMap { network in
             network.indices.filter { network[$0] == "_" }.reversed().map { String(network[..<$0]) }
         }
@@ -63,20 +63,20 @@ package struct KnownProject: Hashable {
         return directory?.lowercased() == name ? directory : name
     }
 
-    func mayComeFrom(_ directory: String) -> Bool {
+    func mayBeDeployedFrom(_ directory: String) -> Bool {
         directories.isEmpty || directories.contains { $0.isWithin(path: directory) }
     }
 
     /// Returns whether the project was, or could have been, created under this name.
     func wasCreated(as writtenName: String) -> Bool {
-        let name: String = ComposeProjectIdentity.name(of: writtenName)
+        let name: String = ComposeProjectIdentity.effectiveName(forWrittenName: writtenName)
         guard evidence == .namespace else {
-            return ComposeProjectIdentity.name(of: identity.writtenName) == name
+            return ComposeProjectIdentity.effectiveName(forWrittenName: identity.writtenName) == name
         }
         // Accept the normalized name too, because earlier releases used it for projects sent over ssh.
         return [
             ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
-            ProjectChoice.separateNamespace(for: name),
+            ProjectIdentityResolver.separateNamespace(for: name),
         ]
         .contains(identity.namespace)
     }
@@ -85,5 +85,5 @@ package struct KnownProject: Hashable {
 extension ComposeProjectIdentity {
     /// Whether the project's name is an alias: an earlier release named the project after a symbolic link's target, and the
     /// link's own name now refers to it.
-    package var isAlias: Bool { name != ComposeProjectIdentity.name(of: writtenName) }
+    package var isAlias: Bool { name != ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }
 }

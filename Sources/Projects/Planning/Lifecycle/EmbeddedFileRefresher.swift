@@ -20,7 +20,7 @@ struct EmbeddedFileRefresher {
         self.checkout = checkout
     }
 
-    func refreshed(_ applied: WorkloadSpec) throws(PlanRefusal) -> WorkloadSpec {
+    func specWithRefreshedFiles(_ applied: WorkloadSpec) throws(PlanRefusal) -> WorkloadSpec {
         if scope == .domain, applied.composeOrigin == nil, applied.fileOrigins.isEmpty,
             applied.files.contains(where: { GeneratedVolume.isGeneratedFileName($0.name) })
         {
@@ -32,7 +32,7 @@ struct EmbeddedFileRefresher {
             let configuration = applied.decodedConfiguration
         else { return applied }
         var spec: WorkloadSpec = applied
-        for origin in applied.fileOrigins { try refresh(origin, in: &spec, configuration) }
+        for origin in applied.fileOrigins { try refreshEmbeddedFile(origin, in: &spec, configuration) }
         for index in spec.mounts.indices { try refreshDirectory(at: index, in: &spec) }
         let others = Set(applied.fileOrigins.map(\.host) + applied.projectDirectories.map(\.host))
         if let host = others.subtracting([here]).min() {
@@ -52,14 +52,14 @@ struct EmbeddedFileRefresher {
         }
     }
 
-    private func refusal(_ path: String, _ spec: WorkloadSpec) -> PlanRefusal {
+    private func undeliverableEditRefusal(_ path: String, _ spec: WorkloadSpec) -> PlanRefusal {
         .invalid(
             "\(path) differs from the files of \(spec.workload), and a restart can't deliver it from here; nothing "
                 + "was changed",
             fix: "deploy the edit with up -d, or restart the service outside the project's directory")
     }
 
-    private func refresh(
+    private func refreshEmbeddedFile(
         _ origin: EmbeddedFileSource, in spec: inout WorkloadSpec, _ configuration: WorkloadConfiguration
     ) throws(PlanRefusal) {
         guard let name = origin.embeddedFileName(in: configuration),
@@ -79,10 +79,10 @@ struct EmbeddedFileRefresher {
         guard current != nil else {
             return draft.plan.notes.append("note: an edit of \(path) reaches \(spec.workload) only by up -d")
         }
-        guard origin.host == here, let index else { throw refusal(path, spec) }
+        guard origin.host == here, let index else { throw undeliverableEditRefusal(path, spec) }
         spec.files[index].content = edited.content
         guard spec.files.reduce(0, { $0 + $1.content.count }) <= Limits.carriedBytesMaximum else {
-            throw refusal(path, spec)
+            throw undeliverableEditRefusal(path, spec)
         }
     }
 
@@ -93,7 +93,7 @@ struct EmbeddedFileRefresher {
             let archive = draft.archive(of: path), archive.digest != files.digest,
             files.host == here || !archive.isEmpty
         else { return }
-        guard files.host == here else { throw refusal(path, spec) }
+        guard files.host == here else { throw undeliverableEditRefusal(path, spec) }
         spec.mounts[index].files?.digest = archive.digest
         draft.add(.storeDirectory(path, digest: archive.digest))
         draft.add(.offerFiles([archive.digest: [spec.workload]], isForManagers: false))

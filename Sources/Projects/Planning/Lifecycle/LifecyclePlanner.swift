@@ -18,7 +18,7 @@ struct LifecyclePlanner {
     }
 
     func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
-        let groups: [[WorkloadName]] = try selection.groups + wholeWorkloads(for: change, selection)
+        let groups: [[WorkloadName]] = try selection.groups + resolveInstanceArguments(for: change, selection)
         let scopes: [OrderScope: [WorkloadName]] =
             selection.scope.map { [$0: groups.flatMap { $0 }] } ?? groupByScope(groups, for: change)
         let grouped = Set(groups.filter { $0.count > 1 }.joined())
@@ -27,16 +27,16 @@ struct LifecyclePlanner {
             if scope == .domain { try requireOperatorKey(names) }
             if scope == .domain, options.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: names) }
             switch change {
-            case .stop: stop(names, in: scope)
-            case .remove: remove(names, in: scope)
-            case .restart: try restart(names, in: scope) { _, _ in true }
+            case .stop: planStop(names, in: scope)
+            case .remove: planRemoval(names, in: scope)
+            case .restart: try planRestart(names, in: scope) { _, _ in true }
             case .rollback: try RollbackPlanner(draft, scope).plan(names, grouped: grouped)
             }
         }
     }
 
-    func start(_ names: [WorkloadName], named: Set<WorkloadName>) throws(PlanRefusal) {
-        let existing: [WorkloadName] = names.filter(exists)
+    func planStart(_ names: [WorkloadName], explicitlyNamed named: Set<WorkloadName>) throws(PlanRefusal) {
+        let existing: [WorkloadName] = names.filter(hasOrder)
         guard !existing.isEmpty else {
             throw .invalid("there is no service to start", fix: "create the services with mesh up -d")
         }
@@ -52,7 +52,7 @@ struct LifecyclePlanner {
             }
             if scope == .domain { try requireOperatorKey(due) }
             // In host scope, repeating the deployment order starts only the exited instances, so a new run number isn't always needed.
-            try restart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
+            try planRestart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
             for name in scopes[scope] ?? [] where !due.contains(name) {
@@ -64,7 +64,7 @@ struct LifecyclePlanner {
         }
     }
 
-    func down(_ names: [WorkloadName], volumes: [String]) throws(PlanRefusal) {
+    func planDown(_ names: [WorkloadName], volumes: [String]) throws(PlanRefusal) {
         let own: [String] = volumes.filter { draft.boolAnswer(.hasVolume($0)) }
         for host in facts.domain?.view.hosts.map(\.hostStatus) ?? [] {
             guard let title = volumes.first(where: { !own.contains($0) && host.volumes.contains($0) }) else {
@@ -74,15 +74,17 @@ struct LifecyclePlanner {
                 "cannot remove volumes from here: \(title) is on \(host.host), and nothing was changed",
                 fix: "run mesh down, and then on that host: mesh volume remove \(title)")
         }
-        if draft.defect != .refusesLate { try requireNoUsers(of: own, besides: Set(names)) }
+        if draft.defect != .refusesLate { try requireVolumesUnused(own, ignoring: Set(names)) }
         stopOneOffRuns()
-        try plan(.remove, WorkloadSelection(names.filter(exists)))
+        try plan(.remove, WorkloadSelection(names.filter(hasOrder)))
         // Also wait for workloads that an interrupted command has removed, because their programs may still be stopping.
         for scope in OrderScope.allCases {
-            let ending: [WorkloadName] = names.filter { !exists($0) && facts[scope]?.assignments[$0] != nil }
+            let ending: [WorkloadName] = names.filter {
+                !hasOrder(for: $0) && facts[scope]?.assignments[$0] != nil
+            }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
         }
-        for name in names where !exists(name) && isOnUnreachableHost(name, in: .domain) {
+        for name in names where !hasOrder(for: name) && isOnUnreachableHost(name, in: .domain) {
             draft.add(.confirmEnd(name, .domain, report: .removed))
         }
         let unasked: [String] =
@@ -99,12 +101,12 @@ struct LifecyclePlanner {
 
     /// Returns the namespace's one-off runs that this command won't stop.
     func remainingRuns(in namespace: String) -> [OneOffRun] {
-        options.endsRunsIn == namespace ? [] : draft.runs(in: namespace).all
+        options.endsRunsIn == namespace ? [] : draft.oneOffRuns(in: namespace).all
     }
 
     func stopOneOffRuns() {
         guard let namespace = options.endsRunsIn else { return }
-        let runs: OneOffRuns = draft.runs(in: namespace)
+        let runs: OneOffRuns = draft.oneOffRuns(in: namespace)
         if !runs.all.isEmpty {
             draft.add(.endRuns(runs.all, timeout: options.stopTimeout ?? Limits.endingDuration))
         }
@@ -116,13 +118,13 @@ struct LifecyclePlanner {
 
     // MARK: Names and scopes
 
-    private func exists(_ name: WorkloadName) -> Bool {
+    private func hasOrder(for name: WorkloadName) -> Bool {
         facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
     }
 
     /// Plans the restart of each argument that names a single instance. For a rollback, returns those instances' workloads
     /// instead. Throws for stop and remove, so that naming an instance never stops its whole workload.
-    private func wholeWorkloads(for change: LifecycleChange, _ selection: WorkloadSelection)
+    private func resolveInstanceArguments(for change: LifecycleChange, _ selection: WorkloadSelection)
         throws(PlanRefusal) -> [[WorkloadName]]
     {
         let whole = Set(selection.groups.joined())
@@ -148,7 +150,7 @@ struct LifecyclePlanner {
     private func groupByScope(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
         [WorkloadName]]
     {
-        func isOfDomain(_ name: WorkloadName) -> Bool {
+        func belongsToDomain(_ name: WorkloadName) -> Bool {
             facts.domain?.orders[name] != nil
                 || change == .remove && facts.domain?.orphans.contains(name) == true
         }
@@ -159,13 +161,13 @@ struct LifecyclePlanner {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
             // If this host has a local duplicate of a domain workload, stop and remove act only on the duplicate. All other
             // changes act only on the domain's workload.
-            let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isOfDomain($0)) })
-            let others: [WorkloadName] = names.filter { !here.contains($0) && isOfDomain($0) }
+            let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !belongsToDomain($0)) })
+            let others: [WorkloadName] = names.filter { !here.contains($0) && belongsToDomain($0) }
             // If a file or pattern also matches local workloads, change the domain's only if this host may operate all of them.
             let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayOperate)
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
-            for name in names where isOfDomain(name) && (here.contains(name) || !changesOthers) {
+            for name in names where belongsToDomain(name) && (here.contains(name) || !changesOthers) {
                 draft.plan.notes.append("note: \(name) keeps running in the domain")
             }
         }
@@ -180,7 +182,9 @@ struct LifecyclePlanner {
 
     /// Throws if one of the volumes is in use by a one-off run, or by a service that isn't being removed, such as one of another
     /// profile or file.
-    private func requireNoUsers(of volumes: [String], besides names: Set<WorkloadName>) throws(PlanRefusal) {
+    private func requireVolumesUnused(_ volumes: [String], ignoring names: Set<WorkloadName>)
+        throws(PlanRefusal)
+    {
         for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
             for work in scope.view.list.works where work.shouldRun && !names.contains(work.workload) {
                 guard let title = work.volumes.first(where: volumes.contains),
@@ -221,12 +225,12 @@ struct LifecyclePlanner {
     }
 
     /// Returns the names together with their port relays, because a port relay stops and starts with its workload.
-    private func withRelays(_ names: [WorkloadName]) -> [WorkloadName] {
+    private func withPortRelays(_ names: [WorkloadName]) -> [WorkloadName] {
         names.flatMap { [$0.portRelay, $0] }
     }
 
     private func addStopOrders(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
-        let orders: [PlannedOrder] = withRelays(names).compactMap { name in
+        let orders: [PlannedOrder] = withPortRelays(names).compactMap { name in
             // Stop an already stopped workload again in two cases: to turn a pause into a permanent stop, or to apply a timeout
             // to a shutdown that an earlier command started.
             guard case .run(let spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
@@ -239,10 +243,10 @@ struct LifecyclePlanner {
             return order
         }
         draft.addOrders(orders, in: scope)
-        draft.add(.awaitEnd(withRelays(names), scope))
+        draft.add(.awaitEnd(withPortRelays(names), scope))
     }
 
-    private func stop(_ names: [WorkloadName], in scope: OrderScope) {
+    private func planStop(_ names: [WorkloadName], in scope: OrderScope) {
         for level in shutdownLevels(of: names) { addStopOrders(level, in: scope, because: "stop") }
         for name in names {
             draft.add(.confirmEnd(name, scope, report: OutcomeText("stopped", json: "has ended")))
@@ -251,7 +255,7 @@ struct LifecyclePlanner {
 
     /// Removes workloads. Dependents are first stopped, and all workloads are then removed together, so that an interrupted
     /// command can be repeated with the same names.
-    private func remove(_ names: [WorkloadName], in scope: OrderScope) {
+    private func planRemoval(_ names: [WorkloadName], in scope: OrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
         for level in shutdownLevels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
             // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
@@ -263,7 +267,7 @@ struct LifecyclePlanner {
             (draft.plannedSubject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
         }.map { PlannedOrder($0, .remove($0), because: "remove") }
         draft.addOrders(orders, in: scope, isAtomic: true)
-        draft.add(.awaitEnd(withRelays(names), scope))
+        draft.add(.awaitEnd(withPortRelays(names), scope))
         draft.add(.removeFiles(specs))
         for name in names { draft.add(.confirmEnd(name, scope, report: .removed)) }
     }
@@ -273,7 +277,7 @@ struct LifecyclePlanner {
     /// - Parameters:
     ///   - awaited: additional workloads to keep as dependencies, even if they aren't ready yet.
     ///   - startsNewTurn: given the spec and whether the workload is stopped, returns whether all its instances restart.
-    private func restart(
+    private func planRestart(
         _ names: [WorkloadName], in scope: OrderScope, awaiting awaited: Set<WorkloadName> = [],
         startsNewTurn: (WorkloadSpec, Bool) -> Bool
     )
@@ -282,7 +286,7 @@ struct LifecyclePlanner {
         let specs: [WorkloadSpec] = StartDependency.sorted(
             names.compactMap { draft.spec(of: $0, in: scope).map(withAllDependencies) }
         ) { $0 }
-        try EditDelivery(draft, scope).planDeliveries(for: specs, checkout: checkout)
+        try BindEditDeliveryPlanner(draft, scope).planDeliveries(for: specs, checkout: editSourceDirectory)
         for spec in specs { try requireProjectDirectory(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
         var orders: [PlannedOrder] = []
@@ -297,11 +301,13 @@ struct LifecyclePlanner {
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
                 if options.followsCompose, part == name {
-                    spec.needs = draft.satisfiableNeeds(withAllDependencies(spec).needs, starting: starting)
+                    spec.needs = draft.satisfiableDependencies(
+                        withAllDependencies(spec).needs, starting: starting)
                 }
                 if part == name {
-                    spec = try EmbeddedFileRefresher(draft, scope, checkout: checkout(of: spec)).refreshed(
-                        spec)
+                    spec = try EmbeddedFileRefresher(draft, scope, checkout: editSourceDirectory(of: spec))
+                        .specWithRefreshedFiles(
+                            spec)
                 }
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
                 var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
@@ -317,7 +323,7 @@ struct LifecyclePlanner {
 
     /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. As
     /// with docker, the applied directory takes precedence over another checkout, as long as the applied file exists.
-    private func checkout(of spec: WorkloadSpec) -> String? {
+    private func editSourceDirectory(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
         }
@@ -365,7 +371,7 @@ extension PlanDraft {
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []
     ) {
         var state = AwaitedState(spec.workload, scope, reason)
-        state.applyOptions(options, for: spec, among: others)
+        state.applyOptions(options, for: spec, possibleDependents: others)
         if case .restarted = reason { acceptReplacedDirectories(of: spec, for: &state) }
         add(.awaitState(state))
         if spec.published.isEmpty, plannedSubject(of: spec.workload.portRelay, in: scope) != nil {

@@ -1,4 +1,4 @@
-// Plans `down` and `rm` with docker compose's rules for deleting data. The rules apply on every host, to all data except bind mounts.
+// Plans `planDown` and `rm` with docker compose's rules for deleting data. The rules apply on every host, to all data except bind mounts.
 
 import AgentLogic
 import Identity
@@ -7,7 +7,7 @@ import Placement
 import Workloads
 
 /// The data of the services being removed, as their compose file defines it. Volumes are given as `NAMESPACE/NAME`.
-package struct ServiceData {
+package struct ServiceDataToDiscard {
     /// Named volumes to delete.
     package var volumes: [String] = []
     /// The anonymous volumes, which are set aside (kept under another name) unless they are deleted.
@@ -36,7 +36,7 @@ struct RemovalPlanner {
         lifecycle = LifecyclePlanner(draft, options)
     }
 
-    func plan(_ data: ServiceData) throws(PlanRefusal) {
+    func plan(_ data: ServiceDataToDiscard) throws(PlanRefusal) {
         let specs: [WorkloadSpec] = facts.specs.filter { names.contains($0.workload) }
         var (early, last): (DataDiscardRequest, DataDiscardRequest) = (
             DataDiscardRequest(owners: names), DataDiscardRequest(owners: names)
@@ -70,10 +70,10 @@ struct RemovalPlanner {
             }
             draft.plan.operations += stop.filter { if case .confirmEnd = $0 { false } else { true } }
             lifecycle.stopOneOffRuns()
-            add(early)
+            addDiscardOperations(for: early)
         }
-        try lifecycle.down(names, volumes: [])
-        if !last.volumes.isEmpty || !last.removedStates.isEmpty { add(last) }
+        try lifecycle.planDown(names, volumes: [])
+        if !last.volumes.isEmpty || !last.removedStates.isEmpty { addDiscardOperations(for: last) }
     }
 
     /// Returns the volumes that no other workload or one-off run uses. docker likewise keeps a volume that another container
@@ -99,7 +99,7 @@ struct RemovalPlanner {
 
     // MARK: Hosts
 
-    private func has(_ host: HostStatusAndLiveness, anyOf volumes: [String]) -> Bool {
+    private func hostStoresData(_ host: HostStatusAndLiveness, anyOf volumes: [String]) -> Bool {
         let status: HostStatus = host.hostStatus
         return !status.volumes.isDisjoint(with: volumes)
             || !status.details.volumeCopies(containing: volumes).isEmpty
@@ -109,11 +109,11 @@ struct RemovalPlanner {
     }
 
     /// Returns why `host` can't be asked to delete data and how to fix that, or nil if it can.
-    private func obstacle(at host: HostStatusAndLiveness) -> (reason: String, fix: String)? {
+    private func deletionObstacle(on host: HostStatusAndLiveness) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
         // Also check for a missing answer to the query about one-off runs, because a host that just became unreachable is still
         // listed as alive.
-        if !host.isAlive || draft.runs(in: namespace).silentHosts.contains(name) {
+        if !host.isAlive || draft.oneOffRuns(in: namespace).silentHosts.contains(name) {
             return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
         if host.hostStatus.details.generation < HostStatus.Details.projectsGeneration {
@@ -128,9 +128,9 @@ struct RemovalPlanner {
     private func requireReachableHosts(_ data: DataDiscardRequest) throws(PlanRefusal) {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
-            let volume: String? = data.removedVolumes.first { has(host, anyOf: [$0]) }
+            let volume: String? = data.removedVolumes.first { hostStoresData(host, anyOf: [$0]) }
             guard let subject = volume ?? states.first.map({ "the state of \($0)" }),
-                let (reason, fix) = obstacle(at: host)
+                let (reason, fix) = deletionObstacle(on: host)
             else { continue }
             throw .invalid(
                 "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix
@@ -154,17 +154,17 @@ struct RemovalPlanner {
         }
     }
 
-    private func add(_ data: DataDiscardRequest) {
+    private func addDiscardOperations(for data: DataDiscardRequest) {
         draft.add(.discardData(data, host: nil))
         for host in otherHosts {
             let status: HostStatus = host.hostStatus
             let hasInstance: Bool =
                 status.details.instances?.contains { names.contains($0.slot.workload) } == true
             guard
-                has(host, anyOf: data.volumes) || data.removesImageVolumes && hasInstance
+                hostStoresData(host, anyOf: data.volumes) || data.removesImageVolumes && hasInstance
                     || data.removedStates.contains(where: facts.mayOperate)
             else { continue }
-            if let (reason, _) = obstacle(at: host) {
+            if let (reason, _) = deletionObstacle(on: host) {
                 draft.plan.notes.append(
                     "warning: \(status.host) \(reason), so anonymous volumes there keep their data")
             } else {

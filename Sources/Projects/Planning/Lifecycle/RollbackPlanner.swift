@@ -28,7 +28,9 @@ struct RollbackPlanner {
             draft.formerOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
         }
         let earlier: [WorkloadSpec] = try rollbackSpecs(versions)
-        for spec in earlier { try draft.requireEnforceableRules(of: spec, after: earlier, in: scope) }
+        for spec in earlier {
+            try draft.requireEnforceableHTTPRules(of: spec, plannedSpecs: earlier, in: scope)
+        }
         let changed = Set(earlier.map(\.workload))
         for name in current.map(\.workload) where !changed.contains(name) {
             let text: String = "was never changed"
@@ -39,7 +41,7 @@ struct RollbackPlanner {
         }
         draft.plan.notes += VolumeProtectionLoss.losses(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false
-        draft.addOrders(earlier.flatMap(orders), in: scope, isAtomic: true)
+        draft.addOrders(earlier.flatMap(rollbackOrders), in: scope, isAtomic: true)
         for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
     }
 
@@ -63,7 +65,7 @@ struct RollbackPlanner {
         }
     }
 
-    private func orders(returningTo spec: WorkloadSpec) -> [PlannedOrder] {
+    private func rollbackOrders(to spec: WorkloadSpec) -> [PlannedOrder] {
         let name: WorkloadName = spec.workload
         guard let last = draft.facts[scope]?.orders[name], case .run(_, _, let turn) = last.subject else {
             return []

@@ -170,7 +170,7 @@ package struct AwaitedState {
     ///
     /// - Parameter others: the specs that may depend on this workload's completion, in which case a clean exit isn't a failure.
     mutating func applyOptions(
-        _ options: LifecycleOptions, for spec: WorkloadSpec, among others: [WorkloadSpec]
+        _ options: LifecycleOptions, for spec: WorkloadSpec, possibleDependents others: [WorkloadSpec]
     ) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }

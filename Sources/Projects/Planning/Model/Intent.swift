@@ -23,7 +23,7 @@ package indirect enum Intent {
     /// Removes the listed services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
     case down([WorkloadName], volumes: [String], LifecycleOptions = LifecycleOptions())
     /// Removes the listed services that exist, and discards their data on all hosts.
-    case discard([WorkloadName], ServiceData, LifecycleOptions)
+    case discard([WorkloadName], ServiceDataToDiscard, LifecycleOptions)
     case run(RunIntent)
 }
 

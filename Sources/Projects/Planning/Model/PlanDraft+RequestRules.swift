@@ -8,14 +8,16 @@ import Workloads
 
 extension PlanDraft {
     /// - Parameter earlier: the specs that the same plan has prepared so far.
-    func requireEnforceableRules(of spec: WorkloadSpec, after earlier: [WorkloadSpec], in scope: OrderScope)
+    func requireEnforceableHTTPRules(
+        of spec: WorkloadSpec, plannedSpecs earlier: [WorkloadSpec], in scope: OrderScope
+    )
         throws(PlanRefusal)
     {
         let older: [HostStatus] = (facts[scope]?.view.hosts.map(\.hostStatus) ?? []).filter {
             $0.details.generation < HostStatus.Details.originsGeneration
         }
         guard let oldest = older.first else { return }
-        func name(of status: HostStatus) -> String { scope == .host ? "this host" : status.host }
+        func hostDisplayName(of status: HostStatus) -> String { scope == .host ? "this host" : status.host }
         // Reject the change if the workload runs on a host whose older runner can't parse the config, because that runner would
         // keep the instance running without the new rules.
         for status in older
@@ -26,7 +28,7 @@ extension PlanDraft {
                 knowsHTTP
                 ? "read balance, wildcard segments or extension methods" : "enforce the rules of http ports"
             throw .invalid(
-                "\(spec.workload) runs on \(name(of: status)), whose earlier release can't \(lack); nothing was changed",
+                "\(spec.workload) runs on \(hostDisplayName(of: status)), whose earlier release can't \(lack); nothing was changed",
                 fix: "run mesh upgrade, or first stop the workload or move it to another host")
         }
         guard let own = spec.decodedConfiguration, spec.hasHTTPPorts || !own.forwardedPorts.isEmpty else {
@@ -35,7 +37,9 @@ extension PlanDraft {
         let replaced = Set(earlier.map(\.workload) + [spec.workload])
         let others: [WorkloadSpec] =
             earlier
-            + names(in: scope).filter { !replaced.contains($0) }.compactMap { self.spec(of: $0, in: scope) }
+            + workloadNames(in: scope).filter { !replaced.contains($0) }.compactMap {
+                self.spec(of: $0, in: scope)
+            }
         for other in [own] + others.compactMap(\.decodedConfiguration) {
             for (forwarder, callee) in [(own, other), (other, own)]
             where forwarder.forwardedPorts.contains(where: {
@@ -43,7 +47,7 @@ extension PlanDraft {
             }) {
                 throw .invalid(
                     "\(forwarder.workload) forwards outside clients to \(callee.workload), which restricts their requests, but the "
-                        + "earlier release on \(name(of: oldest)) would skip those rules; nothing was changed",
+                        + "earlier release on \(hostDisplayName(of: oldest)) would skip those rules; nothing was changed",
                     fix: "run mesh upgrade, or publish the port in the config of \(callee.workload)")
             }
         }

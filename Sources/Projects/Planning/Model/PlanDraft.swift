@@ -52,18 +52,18 @@ final class PlanDraft {
     }
 
     /// Returns the workload names of all deployment orders, including those planned so far.
-    func names(in scope: OrderScope) -> [WorkloadName] {
+    func workloadNames(in scope: OrderScope) -> [WorkloadName] {
         Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
     }
 
     /// The domain's specs that have volumes, as they will be after the operations planned so far.
     var domainSpecs: [WorkloadSpec] {
-        names(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
+        workloadNames(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
     }
 
     /// Returns each workload's volume group key (see `SnapshotGroupPlanner`), as it will be once `specs` have replaced the domain's
     /// current specs.
-    func groupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
+    func volumeGroupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
         let current: [WorkloadSpec] = domainSpecs
         let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
@@ -101,7 +101,8 @@ final class PlanDraft {
     }
 
     /// Returns the dependencies that can be met, omitting those on workloads that are neither running nor about to start.
-    func satisfiableNeeds(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency] {
+    func satisfiableDependencies(_ needs: [StartDependency], starting: Set<WorkloadName>) -> [StartDependency]
+    {
         needs.filter { need in
             starting.contains(need.workload)
                 || OrderScope.allCases.contains { facts[$0]?.placer.isDependencyMet(need) == true }
@@ -124,14 +125,14 @@ final class PlanDraft {
 
     func willCreateDirectory(_ path: String) -> Bool { newDirectories.contains(path) }
 
-    func makeDirectory(_ path: String) {
+    func planDirectoryCreation(_ path: String) {
         if newDirectories.insert(path).inserted { add(.makeDirectory(path)) }
     }
 
     // MARK: Salts and keys
 
     /// Derives 32 pseudorandom bytes that reveal nothing about the results of other calls.
-    func deriveBytes() -> [UInt8] {
+    func derivePseudorandomBytes() -> [UInt8] {
         derivedCount += 1
         return SHA256.hash(CBOR.array([.bytes(facts.entropy), .unsigned(derivedCount)]).encoded())
     }
@@ -140,7 +141,7 @@ final class PlanDraft {
     func salted(_ given: WorkloadSpec) -> WorkloadSpec {
         guard given.saltLine.isEmpty, !IdentityPattern.meshOwn.matches(given.workload) else { return given }
         var spec: WorkloadSpec = given
-        spec.addSalt(Array(deriveBytes().prefix(16)))
+        spec.addSalt(Array(derivePseudorandomBytes().prefix(16)))
         return spec
     }
 
@@ -180,7 +181,7 @@ final class PlanDraft {
         if case .archive(let archive)? = ask(.archive(of: directory)) { archive } else { nil }
     }
 
-    func runs(in namespace: String) -> OneOffRuns {
+    func oneOffRuns(in namespace: String) -> OneOffRuns {
         if case .runs(let runs)? = ask(.runs(namespace: namespace)) { runs } else { OneOffRuns() }
     }
 

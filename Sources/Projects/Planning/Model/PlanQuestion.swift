@@ -95,7 +95,7 @@ package indirect enum PlanAnswer {
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
     case runs(OneOffRuns)
-    case holds([VolumeHold])
+    case holds([VolumeBlockDetails])
     case addressBook(VirtualAddressDirectory?)
     case policy(CompiledPolicy?)
 }

@@ -52,11 +52,11 @@ struct RunPlanner {
             try StaleDirectoryCheck(draft).validateMounts(
                 of: [intent.workload], exitCode: RunPlanner.exitCode)
         }
-        let workload: AppliedWorkload = try linkedWorkload()
+        let workload: AppliedWorkload = try workloadWithNetworkLinks()
         guard let host = try chooseRemoteHost() else {
             try requireLocalData()
-            if let project = intent.project { draft.addFiles(of: [name], in: project) }
-            var own: WorkloadSpec = spec(of: workload)
+            if let project = intent.project { draft.addFileOperations(for: [name], in: project) }
+            var own: WorkloadSpec = oneOffRunSpec(of: workload)
             // Drop the mount roles, because a run without a deployment order mounts the paths directly. A project received over
             // ssh keeps them, because its data may not be in the received directory.
             if intent.project?.isReceived != true { own.mounts = [] }
@@ -64,23 +64,23 @@ struct RunPlanner {
         }
         var sent: WorkloadSpec?
         if intent.project != nil, draft.defect != .runsAppliedVersion {
-            sent = try spec(of: workload, for: host)
+            sent = try remoteRunSpec(of: workload, for: host)
         }
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
     /// Returns the workload with network links, so that the project's services accept its calls. As with docker, calls to the
     /// service's name don't reach the one-off run.
-    private func linkedWorkload() throws(PlanRefusal) -> AppliedWorkload {
+    private func workloadWithNetworkLinks() throws(PlanRefusal) -> AppliedWorkload {
         guard intent.project != nil else { return intent.workload }
         var linked: [AppliedWorkload] = [intent.workload]
         for index in linked[0].spec.networks.indices { linked[0].spec.networks[index].accepts = false }
-        try NetworkLinks.linkSiblings(of: &linked, draft)
+        try NetworkLinks.linkToDeployedServices(&linked, draft)
         linked[0].spec = intent.workload.spec
         return linked[0]
     }
 
-    private func spec(of workload: AppliedWorkload) -> WorkloadSpec {
+    private func oneOffRunSpec(of workload: AppliedWorkload) -> WorkloadSpec {
         var spec: WorkloadSpec = workload.spec
         spec.compiled = workload.configuration.encoded()
         spec.configuration = []
@@ -105,20 +105,22 @@ struct RunPlanner {
                 "no host \"\(wanted)\" runs workloads in this domain",
                 fix: all.isEmpty ? "see mesh hosts" : "use one of: \(names)")
         }
-        func rank(_ host: HostStatusAndLiveness) -> (Int, Int, String) {
+        func preferenceRank(_ host: HostStatusAndLiveness) -> (Int, Int, String) {
             (
-                host.hostStatus.host == here ? 0 : host.isAlive ? 1 : 2, runs(host) ? 0 : 1,
+                host.hostStatus.host == here ? 0 : host.isAlive ? 1 : 2, hasActiveInstance(on: host) ? 0 : 1,
                 host.hostStatus.host
             )
         }
-        let homes: Set<String>? = try dataHosts()
+        let homes: Set<String>? = try eligibleVolumeHosts()
         let work: PlacedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
             $0.workload == name
         }
         let able: [HostStatusAndLiveness] = known.filter { host in
             homes?.contains(host.hostStatus.host) ?? work.map { mayRun($0, on: host) } ?? false
         }
-        guard let host = able.min(by: { rank($0) < rank($1) }), host.hostStatus.host != here else {
+        guard let host = able.min(by: { preferenceRank($0) < preferenceRank($1) }),
+            host.hostStatus.host != here
+        else {
             guard let wanted, wanted != here else { return nil }
             throw refusal(
                 "\(wanted) doesn't have \(name), so the command cannot run there", fix: "see mesh ps")
@@ -143,7 +145,7 @@ struct RunPlanner {
     /// Returns the hosts that have or may get the volumes of a service without a home host, such as a migration that was never applied.
     ///
     /// - Returns: nil if the service's deployment order determines the host, or if the service has no data.
-    private func dataHosts() throws(PlanRefusal) -> Set<String>? {
+    private func eligibleVolumeHosts() throws(PlanRefusal) -> Set<String>? {
         guard let domain = facts.domain, intent.project != nil, facts.own.orders[name] == nil,
             domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayOperate(name),
             case let volumes = Set(intent.workload.dataVolumes), !volumes.isEmpty
@@ -175,12 +177,14 @@ struct RunPlanner {
         return homes.isEmpty ? Set((holders.isEmpty ? permitted : holders).map(\.host)) : homes
     }
 
-    private func runs(_ host: HostStatusAndLiveness) -> Bool { host.hostStatus.hasActiveInstance(name) }
+    private func hasActiveInstance(on host: HostStatusAndLiveness) -> Bool {
+        host.hostStatus.hasActiveInstance(name)
+    }
 
     private func mayRun(_ work: PlacedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness) -> Bool {
         let status: HostStatus = host.hostStatus
         guard work.homeHost.isEmpty || work.volumes.isEmpty else { return status.host == work.homeHost }
-        return intent.host != nil || runs(host)
+        return intent.host != nil || hasActiveInstance(on: host)
             || work.placement.conditions.allSatisfy(status.meets) && status.refusals[name]?.kind != .obstacle
     }
 
@@ -205,14 +209,16 @@ struct RunPlanner {
 
     /// Returns the spec to send to `host`. Returns nil to run the applied version instead, if the host has an earlier release or
     /// the applied config can't be read.
-    private func spec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal) -> WorkloadSpec? {
+    private func remoteRunSpec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal)
+        -> WorkloadSpec?
+    {
         let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
         let ordered: [Mount] =
             applied?.mounts
             ?? draft.domainSpecs.filter { $0.workload.namespace == name.namespace }.flatMap(\.mounts)
         var workload: AppliedWorkload = given
-        var directories = ProjectDirectories(draft)
-        directories.attachArchives(&workload.spec, after: applied, in: .domain)
+        var directories = ProjectDirectoryArchiver(draft)
+        directories.attachArchives(&workload.spec, previousSpec: applied, in: .domain)
         for (index, mount) in workload.spec.mounts.enumerated()
         where mount.isBackedByImplicitVolume && mount.path != nil {
             guard
@@ -240,7 +246,7 @@ struct RunPlanner {
                 fix: "run this command on that host, or see mesh upgrade")
         }
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        return spec(of: withUniqueFileNames(workload))
+        return oneOffRunSpec(of: withUniqueFileNames(workload))
     }
 
     private func requireNoChanges(
@@ -269,7 +275,7 @@ struct RunPlanner {
     private func withUniqueFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = given
         for (index, file) in given.spec.files.enumerated() {
-            let own: String = GeneratedVolume.volumeName(forFile: draft.deriveBytes().hex)
+            let own: String = GeneratedVolume.volumeName(forFile: draft.derivePseudorandomBytes().hex)
             workload.spec.files[index].name = own
             for (number, volume) in given.configuration.image.volumes.enumerated()
             where volume.source == .named(file.name) {

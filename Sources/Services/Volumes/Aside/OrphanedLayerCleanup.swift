@@ -69,7 +69,7 @@ package enum OrphanedLayerCleanup {
         let directories = FileBytes.entryNames(inDirectory: changes + "/volumes").map {
             "\(changes)/volumes/\($0)"
         }
-        // Skip symbolic links, which point to volumes that have since been given a name (`SharedVolumes`).
+        // Skip symbolic links, which point to volumes that have since been given a name (`InheritedImageVolumes`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredVolumePaths.first {
                 MeshPaths.imageVolumeDirectory(for: $0, inChangesDirectory: changes) == directory

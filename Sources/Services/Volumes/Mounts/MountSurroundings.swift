@@ -33,7 +33,7 @@ extension MountRoles.HostContext {
             return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
         }
         obstacleToTravel = FileArchive.archivingProblem(in:)
-        binds = WritableBinds { path in
+        binds = WritableBindMounts { path in
             var target = [CChar](repeating: 0, count: Int(PATH_MAX))
             let count: Int = readlink(path, &target, target.count)
             return count > 0
@@ -41,7 +41,7 @@ extension MountRoles.HostContext {
                 : nil
         }
         for spec in standing {
-            if let configuration = spec.configurationWithoutPeers { binds.add(configuration, spec) }
+            if let configuration = spec.configurationWithoutPeers { binds.addMounts(configuration, spec) }
         }
     }
 }

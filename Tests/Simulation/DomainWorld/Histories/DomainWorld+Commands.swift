@@ -67,7 +67,7 @@ extension DomainWorld {
     {
         type(title, as: kind, on: host) { _ in
             var executor = PlanExecutor(MeshDirectories())
-            try executor.run(intent)
+            try executor.planAndExecute(intent)
             UserNotices.send(executor.output(json: false).warning)
         }
     }

@@ -9,7 +9,7 @@ import Workloads
     private static let variables = ["SET": "v", "EMPTY": "", "OTHER": "o"]
 
     private func expand(_ text: String) throws(ConfigurationError) -> String {
-        try Interpolation(value: { ComposeTextTests.variables[$0] }, missed: { _ in }).expand(text)
+        try VariableInterpolator(value: { ComposeTextTests.variables[$0] }, missed: { _ in }).expand(text)
     }
 
     @Test(
@@ -48,7 +48,7 @@ import Workloads
         #expect(try expand(nested(Limits.composeNestingMaximum)) == "x")
         #expect(throws: ConfigurationError.self) { try expand(nested(Limits.composeNestingMaximum + 1)) }
         let long = String(repeating: "x", count: Limits.composeTextBytesMaximum)
-        let interpolation = Interpolation(value: { _ in long }, missed: { _ in })
+        let interpolation = VariableInterpolator(value: { _ in long }, missed: { _ in })
         #expect(try interpolation.expand("$A").utf8.count == long.utf8.count)
         #expect(throws: ConfigurationError.self) { try interpolation.expand("x$A") }
     }
@@ -70,14 +70,14 @@ import Workloads
             I=pa$$word
             J=
             """
-        let read = try DotEnv.read(text, outer: { _ in nil })
+        let read = try DotEnv.parse(text, outer: { _ in nil })
         #expect(
             read.map { "\($0.name)=\($0.value ?? "?")" } == [
                 "A=1", "B=two words", "C=x \"y\"\n1", "D=$A # b", "E=a#b", "F=yaml", "G=two\nlines", "H=?",
                 "I=pa$word", "J=",
             ])
-        #expect(try DotEnv.read("A=\"$B\"", isRaw: true, outer: { _ in nil }).first?.value == "\"$B\"")
-        let error = #expect(throws: FileNote.self) { try DotEnv.read("A=1\nB=\"x\n", outer: { _ in nil }) }
+        #expect(try DotEnv.parse("A=\"$B\"", isRaw: true, outer: { _ in nil }).first?.value == "\"$B\"")
+        let error = #expect(throws: FileNote.self) { try DotEnv.parse("A=1\nB=\"x\n", outer: { _ in nil }) }
         #expect(error?.line == 2)
     }
 
@@ -88,12 +88,12 @@ import Workloads
             (#"A="\'\a\0101""#, "\\'\u{7}A"), ("A=a\t#b #c", "a\t#b"), ("A=\"x\"# note", "x"),
         ])
     func values(line: String, value: String) throws {
-        #expect(try DotEnv.read(line, outer: { _ in nil }).map(\.value) == [value])
+        #expect(try DotEnv.parse(line, outer: { _ in nil }).map(\.value) == [value])
     }
 
     @Test("a value that goes on behind its closing quote is refused")
     func behindQuote() {
-        let error = #expect(throws: FileNote.self) { try DotEnv.read(#"A="x" "y""#, outer: { _ in nil }) }
+        let error = #expect(throws: FileNote.self) { try DotEnv.parse(#"A="x" "y""#, outer: { _ in nil }) }
         #expect(error?.error.what == #"unexpected "y" after a closing quote"#)
     }
 
@@ -105,8 +105,10 @@ import Workloads
             ("sh -c \"x && y\"", ["sh", "-c", "x && y"]), ("--a=\"b c\"", ["--a=b c"]), ("", []),
             ("\"a\\nb\\.\" 'c\\n'", ["a\nb.", "c\\n"]), ("$(a b) `c d`", ["$(a b)", "`c d`"]),
         ])
-    func words(text: String, words: [String]) { #expect(CommandWords.split(text) == words) }
+    func words(text: String, words: [String]) { #expect(ComposeCommandSplitter.split(text) == words) }
 
     @Test("a quote that is never closed splits nothing")
-    func openQuote() { #expect(CommandWords.split("a 'b") == nil && CommandWords.split("a \\") == nil) }
+    func openQuote() {
+        #expect(ComposeCommandSplitter.split("a 'b") == nil && ComposeCommandSplitter.split("a \\") == nil)
+    }
 }

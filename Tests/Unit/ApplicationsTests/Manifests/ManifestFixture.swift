@@ -4,14 +4,14 @@ import Yams
 /// Manifests as text, and what a host answers that has everything.
 enum ManifestFixture {
     static func documents(_ text: String, path: String = "/srv/app.yaml") throws -> [ComposeValue] {
-        let source = ComposeSource(path: path, directory: "/srv")
+        let source = ComposeSourceFile(path: path, directory: "/srv")
         let nodes = try Yams.compose_all(yaml: text, .basic)
         let values = nodes.map { value($0, source, 1) }
         if let error = nodes.error { throw error }
         return values
     }
 
-    private static func value(_ node: Node, _ source: ComposeSource, _ line: Int) -> ComposeValue {
+    private static func value(_ node: Node, _ source: ComposeSourceFile, _ line: Int) -> ComposeValue {
         let line = node.mark?.line ?? line
         let content: ComposeValue.Content =
             switch node {

@@ -130,8 +130,12 @@ import Workloads
 
     @Test("helm's templates are known before YAML is, and those of other tools are left alone")
     func templates() {
-        #expect(ManifestText.templateLine(in: "a: 1\n# {{ .Values.a }}\nb: {{ .Values.b }}\n") == 3)
-        #expect(ManifestText.templateLine(in: "data: {page: \"{{ .Title }} {{ range .Items }}\"}") == nil)
+        #expect(
+            ManifestStringParsing.firstHelmTemplateLine(in: "a: 1\n# {{ .Values.a }}\nb: {{ .Values.b }}\n")
+                == 3)
+        #expect(
+            ManifestStringParsing.firstHelmTemplateLine(
+                in: "data: {page: \"{{ .Title }} {{ range .Items }}\"}") == nil)
     }
 
     @Test("quantities are read as Kubernetes writes them")
@@ -141,7 +145,9 @@ import Workloads
             ("1E", 1e18), ("", nil),
             ("1 Gi", nil), ("1gb", nil), ("-1", nil), ("1e99", nil), (".", nil),
         ]
-        for (text, number) in wanted { #expect(ManifestText.quantity(text) == number, "\(text)") }
+        for (text, number) in wanted {
+            #expect(ManifestStringParsing.parseQuantity(text) == number, "\(text)")
+        }
     }
 
     @Test("no damage to a manifest ends the process")

@@ -196,7 +196,9 @@ struct MountRolesTests {
         ])
     func links(outer: String, links: [String: String], isAllowed: Bool) throws {
         var surroundings = surroundings
-        surroundings.binds = WritableBinds { links[$0] ?? links[String($0.dropFirst("/srv/u/shop/".count))] }
+        surroundings.binds = WritableBindMounts {
+            links[$0] ?? links[String($0.dropFirst("/srv/u/shop/".count))]
+        }
         let services = [try service("app", [outer]), try service("web", ["./data/public:/www:ro"])]
         #expect(((try? MountRoles(services, surroundings)) != nil) == isAllowed)
     }

@@ -42,9 +42,10 @@ import Testing
     @Test("a path fits up to the limit, and a longer one only relative to a parent directory")
     func length() {
         let longest: String = "/run/" + String(repeating: "x", count: SocketCommand.pathBytesMaximum - 5)
-        #expect(SocketCommand.shortened(longest, from: "/tmp") == longest)
-        #expect(SocketCommand.shortened(longest + "x", from: "/tmp") == nil)
-        #expect(SocketCommand.shortened(longest + "x", from: "/ru") == nil)
-        #expect(SocketCommand.shortened(longest + "/admin.sock", from: longest) == "./admin.sock")
+        #expect(SocketCommand.pathFittingSocketAddress(longest, from: "/tmp") == longest)
+        #expect(SocketCommand.pathFittingSocketAddress(longest + "x", from: "/tmp") == nil)
+        #expect(SocketCommand.pathFittingSocketAddress(longest + "x", from: "/ru") == nil)
+        #expect(
+            SocketCommand.pathFittingSocketAddress(longest + "/admin.sock", from: longest) == "./admin.sock")
     }
 }

@@ -8,10 +8,10 @@ import Testing
     @Test("tar reads what is written, whatever the sizes", arguments: [0, 1, 511, 512, 513, 65_535, 200_000])
     func archive(_ count: Int) throws {
         let mesh = FakeMesh()
-        var archive = Archive(modified: 1_767_225_600)
+        var archive = TarArchive(modified: 1_767_225_600)
         let content = (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-        archive.add("a/one", content)
-        archive.add("a/two", Array("second".utf8))
+        archive.addFile(named: "a/one", content: content)
+        archive.addFile(named: "a/two", content: Array("second".utf8))
         let path = try mesh.write(bytes: archive.gzip, to: "x.tar.gz")
         #expect(try run("/bin/tar", ["-tzf", path]) == "a/one\na/two\n")
         #expect(try run("/bin/tar", ["-xzOf", path, "a/two"]) == "second")
@@ -21,8 +21,8 @@ import Testing
 
     @Test("the checksum is CRC-32")
     func checksum() {
-        #expect(Gzip.checksum(Array("123456789".utf8)) == 0xCBF4_3926)
-        #expect(Gzip.checksum([]) == 0)
+        #expect(Gzip.crc32Checksum(Array("123456789".utf8)) == 0xCBF4_3926)
+        #expect(Gzip.crc32Checksum([]) == 0)
     }
 
     @Test("a support bundle has diagnostics, but no secret from a command line, a log or a key file")

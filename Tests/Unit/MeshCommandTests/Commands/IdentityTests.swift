@@ -78,7 +78,7 @@ import Testing
     private func rehearse(_ change: RotationDryRun.Change, _ report: String) throws -> RotationDryRun {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(200, report)])
-        return RotationDryRun(change, IdentityReport.fetch(try Instance.all(in: mesh.paths)))
+        return RotationDryRun(change, SidecarCertificateReport.fetch(try Instance.all(in: mesh.paths)))
     }
 
     @Test("a dry run of a root's removal reports each certificate and peer that depends on that root")
@@ -99,7 +99,7 @@ import Testing
         let peer = try rehearse(
             .issuer("bb", bundle: 2), Self.report(roots: ["aa", "bb"], peerBundle: "1"))
         #expect(peer.problems.map(\.text).first?.contains("w/db has the trust bundle number 1") == true)
-        #expect(unaware.text("sign").hasPrefix("would be cut: default/web"))
+        #expect(unaware.reportText(stage: "sign").hasPrefix("would be cut: default/web"))
     }
 
     @Test("a rotation's dry run reports a sidecar that doesn't answer as a problem")
@@ -107,7 +107,7 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(500, "broken")])
         let rehearsal = RotationDryRun(
-            .roots(["aa"]), IdentityReport.fetch(try Instance.all(in: mesh.paths)))
+            .roots(["aa"]), SidecarCertificateReport.fetch(try Instance.all(in: mesh.paths)))
         #expect(rehearsal.problems.count == 1)
     }
 

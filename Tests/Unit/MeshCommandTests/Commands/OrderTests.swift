@@ -91,7 +91,7 @@ import Workloads
         running.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
         let text = "mesh: 1\nworkload: web\ndatapath: veth\n"
         let compiled = try ConfigurationCompiler.compile(Array(text.utf8), file: "web.yaml")
-        let merged = compiled.merged(running)
+        let merged = compiled.merged(withRunning: running)
         #expect(merged.command == running.command)
         #expect(merged.version == "2")
         #expect(merged.serves.isEmpty)

@@ -22,7 +22,7 @@ import Testing
             ("identity revok", "did you mean mesh identity revoke?"),
         ])
     func suggests(_ words: String, _ wanted: String) throws {
-        let failure = UnknownCommand.failure(words.split(separator: " ").map(String.init))
+        let failure = UnknownCommand.errorWithSuggestion(for: words.split(separator: " ").map(String.init))
         #expect(failure?.exitCode == 64)
         #expect(failure?.fix.contains(wanted) == true, "\(failure?.fix ?? "")")
     }
@@ -39,7 +39,7 @@ import Testing
         for words in [
             ["status", "ps"], ["--version"], ["help", "status"], ["policy", "show"], ["policy", "--help"], [],
             ["flows", "web"],
-        ] { #expect(UnknownCommand.failure(words) == nil, "\(words)") }
+        ] { #expect(UnknownCommand.errorWithSuggestion(for: words) == nil, "\(words)") }
     }
 }
 
@@ -49,7 +49,7 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web")
         _ = try mesh.write(RecordFixture.file(["{}"]), to: "state/records/shop/old/3f9a.jsonl")
-        let names = KnownNames(mesh.paths, try Instance.all(in: mesh.paths))
+        let names = KnownWorkloadNames(mesh.paths, try Instance.all(in: mesh.paths))
         func has(_ text: String) throws -> Bool {
             names.contains(try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil))
         }

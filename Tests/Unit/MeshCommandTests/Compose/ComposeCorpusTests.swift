@@ -18,7 +18,7 @@ struct ComposeCorpusTests {
             variables: variables, profiles: ["*"], name: "corpus", home: "/",
             tree: { (source) throws(FileNote) in
                 let bytes = read?(source.path) ?? (try? FileContent.read(source.path, atMost: 1 << 20)) ?? []
-                return try ComposeDocument.read(bytes, source)
+                return try ComposeYAMLParser.parseNonEmptyDocuments(bytes, source)
             }, read: { path in (try? String(contentsOfFile: path, encoding: .utf8)) })
         let directory = FilePath.directory(of: path)
         let project = try ComposeProject([path], directory: directory, surroundings)

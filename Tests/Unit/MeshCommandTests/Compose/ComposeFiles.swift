@@ -21,12 +21,12 @@ enum ComposeFiles {
                     throw FileNote(
                         1, ConfigurationError("it can't be read", fix: "make it"), file: source.path)
                 }
-                return try ComposeDocument.read(Array(text.utf8), source)
+                return try ComposeYAMLParser.parseNonEmptyDocuments(Array(text.utf8), source)
             }, read: text)
     }
 
-    static var host: ComposeHost {
-        ComposeHost(
+    static var host: ComposeHostFacilities {
+        ComposeHostFacilities(
             freePort: { _, _, range in range == 1...UInt16.max ? 49_000 : range.lowerBound },
             stateRelay: ["mesh", "state-relay"])
     }

@@ -14,7 +14,7 @@ import Testing
 
     private func request(_ line: String) throws -> ProjectRequest {
         let arguments = try parse(line)
-        return try ComposeTranslation(try #require(arguments.verb), arguments).request
+        return try ComposeCommandTranslator(try #require(arguments.verb), arguments).request
     }
 
     @Test("letters combine, values attach, flags take =false, and options may follow a service")
@@ -100,12 +100,12 @@ import Testing
     @Test("a template has plain fields, and anything else is refused")
     func templates() throws {
         let records: [JSON] = [.object(["Name": .text("a {{.Name}}"), "Code": .number(3)])]
-        let format = try RecordFormat("{{ .Name }}\\t{{.Code}}!", fields: ["Name", "Code"])
+        let format = try ListOutputFormat("{{ .Name }}\\t{{.Code}}!", fields: ["Name", "Code"])
         #expect(format.text(of: records, columns: [:]) == "a {{.Name}}\t3!\n")
-        let table = try RecordFormat("table {{.Code}}\t{{json .Name}}", fields: ["Name", "Code"])
+        let table = try ListOutputFormat("table {{.Code}}\t{{json .Name}}", fields: ["Name", "Code"])
         #expect(table.text(of: records, columns: [:]) == "CODE  NAME\n3     \"a {{.Name}}\"\n")
         for text in ["{{.Other}}", "{{upper .Name}}", "{{json}}", "{{.Name", "yaml"] {
-            #expect(throws: CommandError.self) { try RecordFormat(text, fields: ["Name"]) }
+            #expect(throws: CommandError.self) { try ListOutputFormat(text, fields: ["Name"]) }
         }
     }
 
@@ -113,11 +113,11 @@ import Testing
     func mutations() throws {
         let check: @Sendable ([UInt8]) -> Void = { bytes in
             let text = String(decoding: bytes, as: UTF8.self)
-            _ = try? RecordFormat(text, fields: ["Name"])
+            _ = try? ListOutputFormat(text, fields: ["Name"])
             guard let arguments = try? ComposeArguments(text.split(separator: " ").map(String.init)),
                 let verb = arguments.verb
             else { return }
-            _ = (try? ComposeTranslation(verb, arguments))?.request.selectionWithOverrides
+            _ = (try? ComposeCommandTranslator(verb, arguments))?.request.selectionWithOverrides
         }
         let lines = [
             "-fa -p=b up -dVt5 --scale a=2 -- b", "run --rm -eA=1 -T=false a -- b", "scale a=1", "cp a:/b -",

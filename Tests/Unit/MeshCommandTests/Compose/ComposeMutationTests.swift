@@ -48,8 +48,8 @@ import Workloads
         { bytes in
             let text = String(decoding: bytes, as: UTF8.self)
             let lineCount = 2 + text.utf8.count { $0 == 10 || $0 == 13 }
-            _ = try? DotEnv.read(text, outer: { _ in nil })
-            _ = CommandWords.split(text)
+            _ = try? DotEnv.parse(text, outer: { _ in nil })
+            _ = ComposeCommandSplitter.split(text)
             _ = Dockerfile(bytes, arguments: [:]).healthCheckBaseImage(of: "s")
             do throws(FileNote) {
                 let plan = try ComposeFiles.plan([

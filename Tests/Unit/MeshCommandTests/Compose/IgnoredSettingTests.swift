@@ -140,7 +140,8 @@ struct IgnoredSettingTests {
             let compiled = try ConfigurationCompiler.compile(Array(text.utf8), file: "w.yaml")
             return AppliedWorkload(compiled.configuration, source: "/w.yaml", directory: "/")
         }
-        return IgnoredSettings.coverageGaps(in: workloads, isInDomain: true, .current()).values.joined().map(
-            \.what)
+        return IneffectiveProtectionSettings.coverageGaps(in: workloads, isInDomain: true, .current()).values
+            .joined().map(
+                \.what)
     }
 }

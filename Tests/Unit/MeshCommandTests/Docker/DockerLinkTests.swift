@@ -8,8 +8,8 @@ import Testing
 struct DockerLinkTests {
     private static let id = String(repeating: "0123456789abcdef", count: 4)
 
-    private static var names: DockerNames {
-        var names = DockerNames()
+    private static var names: DockerNameIndex {
+        var names = DockerNameIndex()
         names.containers = [
             .init(
                 project: "shop", service: "db", instance: "shop/db.1", program: nil, id: id,
@@ -52,7 +52,7 @@ struct DockerLinkTests {
 
     @Test("the names arrive unchanged from another machine")
     func transfer() {
-        let received = DockerNames(Self.names.json)
+        let received = DockerNameIndex(Self.names.json)
         #expect(received.containers == Self.names.containers && received.volumes == Self.names.volumes)
     }
 
@@ -71,9 +71,10 @@ struct DockerLinkTests {
 
     @Test("docker's image is taken only if docker got it after mesh got its own")
     func newerImages() {
-        let own = ImageFacts(content: [.text("a")], created: 100, named: 200)
-        func verdict(_ layer: String, created: Int, named: Int?) -> ImageFacts.ImportDecision {
-            ImageFacts(content: [.text(layer)], created: created, named: named).verdict(against: own)
+        let own = ImageComparisonInfo(content: [.text("a")], created: 100, named: 200)
+        func verdict(_ layer: String, created: Int, named: Int?) -> ImageComparisonInfo.ImportDecision {
+            ImageComparisonInfo(content: [.text(layer)], created: created, named: named).importDecision(
+                comparedTo: own)
         }
         #expect(verdict("a", created: 300, named: 300) == .keep)
         #expect(verdict("b", created: 300, named: nil) == .take)

@@ -70,5 +70,5 @@ import Testing
 
     @Test(
         "a user's name becomes a workload's", arguments: [("Jo.Doe", "jo-doe"), ("_x_", "x"), ("a1", "a1")])
-    func names(name: String, label: String) { #expect(Forward.label(name) == label) }
+    func names(name: String, label: String) { #expect(Forward.dnsLabel(fromUserName: name) == label) }
 }

@@ -71,11 +71,11 @@ import Workloads
         other.name = "docker.io/library/other:1"
         web.bytes = 1
         for text in ["web", "web:latest", "docker.io/library/web"] {
-            #expect(try ImageRemove.find(text, among: [web, other]) == [web], "\(text)")
+            #expect(try ImageRemove.matchingImages(text, in: [web, other]) == [web], "\(text)")
         }
-        #expect(try ImageRemove.find("ababab", among: [web, other]).count == 2)
+        #expect(try ImageRemove.matchingImages("ababab", in: [web, other]).count == 2)
         let error = #expect(throws: CommandError.self) {
-            try ImageRemove.find("weeb:latest", among: [web, other])
+            try ImageRemove.matchingImages("weeb:latest", in: [web, other])
         }
         #expect(error?.fix.contains("web:latest") == true, "\(String(describing: error))")
     }

@@ -31,7 +31,7 @@ struct LogTimeTests {
     @Test("no value crashes the parser")
     func mutations() throws {
         let check: @Sendable ([UInt8]) -> Void = { bytes in
-            let text = LogTime.fromLocalZone(String(decoding: bytes, as: UTF8.self))
+            let text = LogTime.convertingLocalTimeToUTC(String(decoding: bytes, as: UTF8.self))
             #expect((try? LogTime.timestampPrefix(text, now: Self.now))?.count ?? 23 == 23)
         }
         try Mutations.check(

@@ -84,7 +84,7 @@ import Workloads
         let domain = try #require(TrustDomainID([UInt8](repeating: 1, count: 32)))
         let document = try compile(PolicyCompilerTests.everything)
             .document(of: domain, epoch: 7, at: PolicyCompilerTests.now)
-        let again = try compile(PolicyText.file(document))
+        let again = try compile(PolicyText.fileText(document))
             .document(of: domain, epoch: 7, at: PolicyCompilerTests.now)
         #expect(again == document)
     }

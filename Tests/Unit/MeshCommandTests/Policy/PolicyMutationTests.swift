@@ -38,7 +38,7 @@ import Testing
             guard let document = try? compile(bytes) else { continue }
             taken += 1
             let text = String(decoding: bytes, as: UTF8.self)
-            #expect(try compile(Array(PolicyText.file(document).utf8)) == document, "\(text)")
+            #expect(try compile(Array(PolicyText.fileText(document).utf8)) == document, "\(text)")
             #expect(try PolicyDocument(body: document.encodedBody()) == document, "\(text)")
         }
         #expect(taken > Self.rounds / 100, "too little is taken for this test to mean anything: \(taken)")

@@ -87,7 +87,7 @@ struct CommandPageTests {
 
 
             """
-        let sections = CommandList.all().map {
+        let sections = CommandList.allCommands().map {
             section($0.words, Help($0.command), common: common.map { $0.term + $0.meaning })
         }
         return opening + table(common) + sections.joined() + "## mesh-launch\n\n```\n\(Usage.text)```\n"

@@ -50,7 +50,7 @@ import Workloads
         let mesh = FakeMesh()
         let (bundle, _) = try domain(mesh, rootHere: true)
         let first = try mesh.answer("trust", "policy-key", "--json")
-        let key = try PolicyKey.installed(mesh.paths)
+        let key = try PolicyKey.loadInstalled(mesh.paths)
         #expect(keyID(first) == key.key.publicKey.keyID.hex && key.bundle.id == bundle.id)
         #expect(key.certificate.kind == .policy)
         for path in [mesh.paths.policyKeyFile, mesh.paths.policyCertificateFile] {
@@ -67,14 +67,14 @@ import Workloads
         let request = mesh.directory + "/request"
         let grant = mesh.directory + "/grant"
         let asked = try mesh.answer("trust", "policy-key", "--out", request, "--json")
-        let early = #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
+        let early = #expect(throws: CommandError.self) { try PolicyKey.loadInstalled(mesh.paths) }
         #expect(early?.what.contains("isn't certified yet") == true)
         var sign = try #require(
             Mesh.parseAsRoot(["trust", "sign", request, "--root", root, "--out", grant, "--json"])
                 as? TrustSign)
         #expect(try keyID(sign.makeOutput()) == keyID(asked))
         _ = try mesh.answer("trust", "policy-key", "--install", grant)
-        #expect(try PolicyKey.installed(mesh.paths).key.publicKey.keyID.hex == keyID(asked))
+        #expect(try PolicyKey.loadInstalled(mesh.paths).key.publicKey.keyID.hex == keyID(asked))
 
         let other = FakeMesh()
         let (_, otherRoot) = try domain(other, rootHere: false)
@@ -95,7 +95,7 @@ import Workloads
         let mesh = FakeMesh()
         let (_, root) = try domain(mesh, rootHere: false)
         _ = try mesh.answer("trust", "policy-key", "--root", root)
-        _ = try PolicyKey.installed(mesh.paths)
+        _ = try PolicyKey.loadInstalled(mesh.paths)
         let other = FakeMesh()
         let (_, otherRoot) = try domain(other, rootHere: false)
         #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key", "--root", otherRoot) }
@@ -106,10 +106,10 @@ import Workloads
         let mesh = FakeMesh()
         #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key") }
         _ = try domain(mesh, rootHere: true)
-        #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
+        #expect(throws: CommandError.self) { try PolicyKey.loadInstalled(mesh.paths) }
         _ = try mesh.answer("trust", "policy-key")
         chmod(mesh.paths.policyKeyFile, 0o644)
-        let open = #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
+        let open = #expect(throws: CommandError.self) { try PolicyKey.loadInstalled(mesh.paths) }
         #expect(open?.what.contains("can be read by others") == true)
     }
 }

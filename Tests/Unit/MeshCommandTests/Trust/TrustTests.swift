@@ -76,7 +76,8 @@ import Testing
         #expect(TrustFiles.trustDomainName(FakeMesh().paths) == nil)
         let file = try mesh.write("mesh: 1\nworkload: w\ncalls: [other.org/default/db]\n", to: "w.yaml")
         let failure = #expect(throws: ConfigurationFailure.self) {
-            try ConfigurationSource.compiled(file, TrustFiles.trustDomainName(mesh.paths))
+            try ConfigurationSource.workloadConfiguration(
+                file: file, trustDomain: TrustFiles.trustDomainName(mesh.paths))
         }
         #expect(
             failure?.description.contains("\"other.org\", but the local trust domain is \"example.org\"")

@@ -1,0 +1,36 @@
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import SidecarProtocol
+import Workloads
+
+/// Checks that the request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
+/// another. Both sidecars must be recent enough to know a flow's origin.
+enum ForwardedPortRuleChecks {
+    static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
+        let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }
+        let ordered: [WorkloadConfiguration] = StoredOrders.specs(in: paths).values.compactMap(
+            \.decodedConfiguration)
+        let known: [WorkloadConfiguration] = running.compactMap(\.configuration) + ordered
+        var problems: Set<String> = []
+        for forwarder in known {
+            for (name, port) in forwarder.forwardedPorts
+            where known.first(where: { $0.workload == name })?.restrictsOutsideClients(at: port) == true {
+                let involved: [Instance] = running.filter {
+                    [forwarder.workload, name].contains($0.configuration?.workload)
+                }
+                // Check all hosts as well as the running sidecars, because either workload may start on a host with an older
+                // release at any time.
+                let hosts: [String] = try RequestRuleFeature.origins.hostsLackingFeature(paths)
+                let older: [String] = Set(hosts + RequestRuleFeature.origins.sidecarsLackingFeature(involved))
+                    .sorted()
+                guard !older.isEmpty else { continue }
+                problems.insert(
+                    "\(forwarder.workload) forwards outside clients to \(name), but earlier releases skip the rules for "
+                        + "outside/clients on that way: \(older.joined(separator: ", "))")
+            }
+        }
+        return problems.sorted().map { .bad("request rules", $0, fix: "run mesh upgrade") }
+    }
+}

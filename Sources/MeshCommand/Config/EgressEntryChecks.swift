@@ -1,0 +1,103 @@
+// Resolves the names in `egress` on this host, to warn that a name alone doesn't permit a private address.
+
+import ConfigFiles
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+enum EgressEntryChecks {
+    /// Validates the `egress` entries, and throws if one can never match. In contrast, a launch ignores such entries, for
+    /// backward compatibility.
+    ///
+    /// - Returns: a note for each missing `egress` entry.
+    static func validateEntries(
+        _ compiled: CompiledConfiguration, file: String
+    ) throws(ConfigurationFailure) -> [ConfigurationProblem] {
+        let entries = Array(zip(compiled.configuration.egress, compiled.egressLines))
+        let futile = entries.compactMap { entry, line in
+            entry.reasonNeverMatches.map { ConfigurationProblem(line: line, $0) }
+        }
+        guard futile.isEmpty else { throw ConfigurationFailure(file: file, problems: futile) }
+        return missingEntries(compiled.configuration).map { host, error in
+            ConfigurationProblem(line: entries.first { $0.0.host == host }?.1 ?? 1, error)
+        }
+    }
+
+    /// Returns the entries that `egress` needs for its host names to be reachable from this host. A name that doesn't resolve
+    /// within a few seconds is skipped.
+    static func missingEntries(
+        _ configuration: WorkloadConfiguration, only host: String? = nil
+    ) -> [(host: String, error: ConfigurationError)] {
+        let listed = Set(configuration.egress.compactMap(\.host)).filter {
+            !NetworkAddressSyntax.isAddress($0)
+        }
+        let hosts = listed.filter { host == nil || $0 == host }.sorted()
+        let answers = hosts.map { BackgroundDNSLookup.begin($0) }
+        let deadline = MonotonicTime.millisecondsExcludingSuspend() + 3_000
+        return zip(hosts, answers).flatMap { host, answer in
+            let addresses = answer?.waitForAddresses(until: deadline) ?? []
+            return EgressPolicy.internalAddressAdvice(configuration, host: host, resolvedTo: addresses).map {
+                (host, $0)
+            }
+        }
+    }
+}
+
+/// Resolves a name on a separate thread, because getaddrinfo(3) has no timeout.
+///
+/// The thread writes the addresses to a pipe, and shares no other state.
+private struct BackgroundDNSLookup {
+    private let reader: Int32
+
+    private final class LookupRequest: Sendable {
+        let host: String
+        let writer: Int32
+        init(host: String, writer: Int32) {
+            self.host = host
+            self.writer = writer
+        }
+    }
+
+    static func begin(_ host: String) -> BackgroundDNSLookup? {
+        var ends: [Int32] = [-1, -1]
+        guard pipe(&ends) == 0 else { return nil }
+        let work = Unmanaged.passRetained(LookupRequest(host: host, writer: ends[1]))
+        var thread = pthread_t()
+        let code = pthread_create(
+            &thread, nil,
+            { argument in
+                guard let argument else { return nil }
+                let work = Unmanaged<LookupRequest>.fromOpaque(argument).takeRetainedValue()
+                let numbers = BackgroundDNSLookup.addresses(of: work.host)
+                _ = numbers.withUnsafeBytes { write(work.writer, $0.baseAddress, $0.count) }
+                close(work.writer)
+                return nil
+            }, work.toOpaque())
+        guard code == 0 else {
+            work.release()
+            for end in ends { close(end) }
+            return nil
+        }
+        pthread_detach(thread)
+        return BackgroundDNSLookup(reader: ends[0])
+    }
+
+    /// Returns the resolved addresses, or nil if the lookup doesn't finish by the deadline.
+    func waitForAddresses(until deadline: Int) -> [IPAddress]? {
+        defer { close(reader) }
+        let left = max(0, deadline - MonotonicTime.millisecondsExcludingSuspend())
+        guard Poll.wait(for: .input(reader), milliseconds: left) == .ready else { return nil }
+        var numbers = [UInt32](repeating: 0, count: 64)
+        let count = numbers.withUnsafeMutableBytes { read(reader, $0.baseAddress, $0.count) }
+        return numbers.prefix(max(0, count) / 4).map { IPAddress(v4: $0) }
+    }
+
+    private static func addresses(of host: String) -> [UInt32] {
+        let found = (try? ResolvedAddress.resolveAll(of: host, family: AF_INET)) ?? []
+        return found.prefix(64).compactMap { $0.endpoint?.address.v4 }
+    }
+}

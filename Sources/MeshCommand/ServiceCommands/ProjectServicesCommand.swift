@@ -1,0 +1,146 @@
+// Implements `mesh down`, `start`, `pull` and `build`, which act on selected services of a compose project.
+
+import Applications
+import Deployments
+import HostSupport
+import Identity
+import Images
+import Planning
+import Primitives
+import Volumes
+import Workloads
+
+final class ProjectServicesCommand: ProjectSource {
+    private let project: RequestedProject
+    private let compose: LoadedComposeProject
+    private var removedVolumes = CommandOutput(text: "")
+
+    private var request: ProjectRequest { project.request }
+
+    init(_ project: RequestedProject) throws {
+        guard let compose = project.files.compose else {
+            throw CommandError(
+                "none of the files is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
+                exitCode: 2)
+        }
+        if [.down, .start].contains(project.request.verb) {
+            try compose.checkProjectNameCollision(in: project.paths)
+        }
+        (self.project, self.compose) = (project, compose)
+    }
+
+    func makeOutput() throws -> CommandOutput {
+        if request.verb == .pull { return try pullImages() }
+        if request.verb == .build { return try buildImages() }
+        var executor: PlanExecutor = request.executor(source: self)
+        try executor.planAndExecute(try intent())
+        var answer: CommandOutput = executor.output(json: request.isJSON)
+        answer.warning += removedVolumes.warning
+        guard request.verb == .down, answer.exitCode == 0 else { return answer }
+        let services: [ProjectOutline.Service] = try ProjectOutline(compose).selectedServices(
+            request.services)
+        let images: String = try ServiceControl.removeImages(of: services, request)
+        if !request.isJSON { answer.text += removedVolumes.text + images }
+        let left: [String] =
+            services.flatMap(\.anonymousVolumes)
+            + services.filter(\.hasState).map { "the state of \($0.workload)" }
+        if request.has(.volumes), !left.isEmpty {
+            answer.warning +=
+                Table.sanitized(
+                    "note: kept \(left.joined(separator: ", ")); use mesh compose down -v to remove such "
+                        + "data too"
+                ) + "\n"
+        }
+        return answer
+    }
+
+    private func selectedWorkloads(withNeeds: Bool) throws -> [AppliedWorkload] {
+        try project.files.workloads(of: request.services, withNeeds: withNeeds)
+    }
+
+    /// Pulls the services' images. As in docker compose, a service with both `build` and `image` is pulled too, and a failure is
+    /// then only a warning.
+    private func pullImages() throws -> CommandOutput {
+        let outline = ProjectOutline(compose)
+        let built = Set(
+            project.files.workloads.compactMap(\.compose).flatMap(\.services).filter { $0.build != nil }.map(
+                \.configuration.image.name))
+        let unnamed = Set(outline.services.filter(\.hasUnnamedImage).map(\.image))
+        let store = ImageStore(paths: project.paths)
+        let wanted = Set(
+            try selectedWorkloads(withNeeds: request.has(.includeDeps)).compactMap(\.compose).flatMap(
+                \.services
+            )
+            .filter { $0.pulling != .never }.map(\.configuration.image.name)
+        ).subtracting(unnamed.union([""])).filter {
+            request.value(.policy) != "missing" || (try? ImageName(parsing: $0)).flatMap(store.image) == nil
+        }
+        guard !request.has(.diff) else {
+            return CommandOutput(text: wanted.sorted().map { "dry run: pull \($0)\n" }.joined())
+        }
+        var answer: CommandOutput = try ImagePull.pull(
+            wanted.subtracting(built).sorted(), into: project.paths
+        ).makeOutput(json: request.isJSON)
+        if !request.has(.ignoreBuildable), !wanted.isDisjoint(with: built) {
+            let others: CommandOutput = try ImagePull.pull(
+                wanted.intersection(built).sorted(), into: project.paths
+            ).makeOutput(json: false)
+            (answer.text, answer.warning) = (answer.text + others.text, answer.warning + others.warning)
+        }
+        if request.has(.ignorePullFailures) { answer.exitCode = 0 }
+        return answer
+    }
+
+    private func buildImages() throws -> CommandOutput {
+        try project.files.rejectSymlinkEscapes(project.paths)
+        try compose.validate()
+        let built: [AppliedWorkload] = try selectedWorkloads(withNeeds: request.has(.withDependencies)).filter
+        {
+            $0.compose?.services.contains { $0.build != nil } == true
+        }
+        guard !request.has(.diff) else {
+            return CommandOutput(text: built.map { "dry run: build \($0.spec.workload)\n" }.joined())
+        }
+        var needs = ComposePrerequisites(
+            paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received)
+        needs.refreshBase = DockerImageSync(request, project.files).importBaseImage
+        try needs.pullAndBuildImages(built, projectWorkloads: project.files.workloads)
+        var outcomes = WorkloadOutcomes()
+        for workload in built {
+            outcomes.add(workload.spec.workload, OutcomeText("image is ready", json: "has its image"))
+        }
+        return outcomes.output(json: request.isJSON)
+    }
+
+    // MARK: ProjectSource conformance
+
+    func intent() throws -> Intent {
+        let names: [WorkloadName] = try selectedWorkloads(withNeeds: false).map(\.spec.workload)
+        var options: LifecycleOptions = request.lifecycle
+        guard request.verb == .down else {
+            if project.received == nil { options.checkout = FilePath.directory(of: compose.source) }
+            return .start(
+                try selectedWorkloads(withNeeds: true).map(\.spec.workload),
+                named: request.services.isEmpty ? [] : Set(names), options)
+        }
+        let volumes: [String] = compose.plan.project.namedVolumes.filter {
+            request.has(.volumes) && !$0.isExternal
+        }
+        .map { "\(compose.plan.namespace)/\($0.meshName)" }
+        if request.has(.removeOrphans) { options.endsRunsIn = compose.plan.namespace }
+        return .down(
+            names + (request.has(.removeOrphans) ? compose.removedServices(in: project.paths) : []),
+            volumes: volumes, options)
+    }
+
+    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
+        guard case .removeData(let volumes) = operation else {
+            preconditionFailure("unexpected operation in mesh \(request.verb)")
+        }
+        removedVolumes = try VolumeRemoval(of: volumes, request.directories).makeOutput(json: false)
+    }
+
+    func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
+
+    func readablePath(for path: String) -> String { project.readablePath(of: path) }
+}

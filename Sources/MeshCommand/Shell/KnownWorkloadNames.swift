@@ -1,0 +1,54 @@
+// The workload names that this host has seen, used to distinguish a typo from the name of a workload on another host.
+
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Workloads
+
+struct KnownWorkloadNames {
+    /// The known workloads, each as `namespace/name`.
+    private let names: Set<String>
+
+    /// Collects the workloads that run here or in guests, the local workloads' peers, and the workloads that have flow records here.
+    init(_ paths: MeshPaths, _ instances: [Instance]) {
+        var names = Set(FlowRecordFile.all(in: paths).map(\.workload))
+        names.formUnion(GuestInstance.all(in: paths).map(\.workload.description))
+        for instance in instances {
+            names.insert(instance.workload)
+            for call in instance.report["calls"].list {
+                // Only connected targets count, since a config may misspell a name.
+                if call["state"].text == "connected", let target = call["target"].text {
+                    names.insert(target)
+                }
+            }
+            for peer in instance.report["peers"].list {
+                let identity = peer["identity"].text.flatMap { try? SPIFFEIdentity(parsing: $0) }
+                if let name = identity?.workload { names.insert(name.description) }
+            }
+        }
+        self.names = names
+    }
+
+    func contains(_ name: WorkloadName) -> Bool { names.contains(name.description) }
+
+    /// Returns whether the pattern matches any known workload.
+    func contains(_ pattern: IdentityPattern) -> Bool {
+        names.contains { name in
+            let parts = name.split(separator: "/").map(String.init)
+            guard parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
+                return false
+            }
+            return pattern.matches(name)
+        }
+    }
+
+    /// Returns a suggestion such as `did you mean web?` if a known name is similar to `name`.
+    func suggestion(for name: String) -> String? {
+        // Drop the default namespace, so that it doesn't make names look similar.
+        func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }
+        let wanted = short(name)
+        let near = Spelling.closestMatch(to: wanted, in: names.map(short).filter { $0 != wanted }.sorted())
+        return near.map { "did you mean \($0)?" }
+    }
+}

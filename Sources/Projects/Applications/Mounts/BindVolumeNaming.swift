@@ -1,0 +1,185 @@
+// Names the volumes that hold the data of bind mounts.
+//
+// The name is derived from the mount's path relative to the project, so every checkout yields the same name. Different services
+// of one project may also be defined in several directories, each with its own `./data`. The later mount then gets its service's
+// name as a suffix.
+
+import Identity
+import Primitives
+import Workloads
+
+struct BindVolumeNaming {
+    typealias Root = BindMountRoots.Root
+
+    /// A bind mount with the `data` role in a current deployment order.
+    private struct DeployedBindMount {
+        let spec: WorkloadSpec
+        let origin: Mount.Origin?
+        let root: Root
+        /// The path relative to the project, or nil if the file specifies an absolute path outside the project.
+        let key: String?
+    }
+
+    private let services: [MountRoles.Service]
+    private let surroundings: MountRoles.HostContext
+
+    /// - Parameter services: the applied services of one namespace.
+    init(_ services: [MountRoles.Service], _ surroundings: MountRoles.HostContext) {
+        self.services = services
+        self.surroundings = surroundings
+    }
+
+    static func defaultVolumeName(of path: String, in directory: String) -> String {
+        volumeName(forCheckoutIndependentPath: checkoutIndependentPath(of: path, in: directory))
+    }
+
+    /// Returns the mount's directory within `checkout`, or nil if the mount's path is outside the project.
+    static func directory(of mount: Mount, in checkout: String) -> String? {
+        mount.path.flatMap {
+            checkoutIndependentPath(
+                of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count))))
+        }
+        .map { MountRoles.absolutePath($0, in: checkout) }
+    }
+
+    /// Chooses the volume for a new bind mount.
+    ///
+    /// - Parameter taken: the volumes that the project already uses for other directories.
+    static func newBindRoot(at path: String, of spec: WorkloadSpec, takenVolumes taken: Set<String>) -> Root {
+        let usual: String = defaultVolumeName(of: path, in: spec.directory)
+        return Root(volume: taken.contains(usual) ? suffixedVolumeName(of: path, spec) : usual, path: path)
+    }
+
+    /// Returns the project's existing data bind mounts, with the paths that they have in the checkout at `directory`.
+    func existingRoots(in directory: String) -> [Root] {
+        let applied = Set(services.map(\.spec.workload))
+        let binds: [DeployedBindMount] = deployedBindMounts()
+        func isOwn(_ bind: DeployedBindMount) -> Bool {
+            applied.contains(bind.spec.workload)
+                || surroundings.resolvingSymlinks(bind.spec.directory)
+                    == surroundings.resolvingSymlinks(directory)
+        }
+        func inCheckout(_ bind: DeployedBindMount) -> Root? {
+            bind.key.map { Root(volume: bind.root.volume, path: MountRoles.absolutePath($0, in: directory)) }
+        }
+        let ordered: [Root] = binds.filter(isOwn).compactMap(inCheckout)
+        let orderedPaths = Set(ordered.map(\.path))
+        let own: [Root] =
+            ordered + storedServiceSuffixedRoots(in: directory).filter { !orderedPaths.contains($0.path) }
+        let ownPaths = Set(own.map(\.path))
+        // Also adopt the mounts of services applied from another checkout, so that a renamed service keeps its data.
+        let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
+            inCheckout(bind).flatMap {
+                ownPaths.contains($0.path) || holdsDifferentData(bind, from: $0.path) ? nil : $0
+            }
+        }
+        // Also include each mount at its original path, because an absolute path refers to the same data in every checkout.
+        return own + inherited + binds.map(\.root) + storedRootsOfOtherDirectories(excluding: directory)
+    }
+
+    /// Returns the stored bind volumes of services defined in other directories, whose data is retained after `mesh down`.
+    private func storedRootsOfOtherDirectories(excluding directory: String) -> [Root] {
+        let own = Set(
+            services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
+        return Set(surroundings.serviceDirectories.values).subtracting(own).sorted().flatMap { other in
+            bindPaths(in: directory).compactMap { spec, path -> Root? in
+                let theirs: String = MountRoles.absolutePath(
+                    BindVolumeNaming.checkoutIndependentPath(of: path, in: directory), in: other)
+                let name: String = BindVolumeNaming.defaultVolumeName(of: path, in: directory)
+                let title: String = spec.qualifiedName(ofVolume: name)
+                guard theirs != path, surroundings.storedVolumes.contains(title),
+                    surroundings.kind(theirs) != .missing, surroundings.bindDirectory(title) == theirs
+                else { return nil }
+                return Root(volume: name, path: theirs)
+            }
+        }
+    }
+
+    /// Returns the bind mount paths of the services defined in `directory`.
+    private func bindPaths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
+        services.filter { $0.spec.directory == directory }.flatMap { service in
+            service.configuration.images.flatMap(\.volumes).compactMap { volume in
+                guard case .path(let given) = volume.source else { return nil }
+                return (service.spec, MountRoles.absolutePath(given, in: directory))
+            }
+        }
+    }
+
+    private func deployedBindMounts() -> [DeployedBindMount] {
+        let namespace: String? = services.first?.spec.workload.namespace
+        return surroundings.standing.filter { $0.workload.namespace == namespace }.flatMap { spec in
+            spec.mounts.compactMap { mount -> DeployedBindMount? in
+                guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
+                    return nil
+                }
+                let root = Root(volume: mount.volume, path: String(path.dropLast(mount.subpath.count)))
+                return DeployedBindMount(
+                    spec: spec, origin: mount.origin, root: root,
+                    key: BindVolumeNaming.checkoutIndependentPath(of: root))
+            }
+        }
+    }
+
+    /// Returns the stored volumes with a service suffix that belong to the applied services, even if their orders no longer exist.
+    private func storedServiceSuffixedRoots(in directory: String) -> [Root] {
+        bindPaths(in: directory).compactMap { spec, path in
+            let expected: String = spec.qualifiedName(
+                ofVolume: BindVolumeNaming.suffixedVolumeName(of: path, spec))
+            let prefix: String =
+                spec.qualifiedName(ofVolume: BindVolumeNaming.defaultVolumeName(of: path, in: directory))
+                + "-"
+            // Also match other suffixes by directory, because the service may have been renamed since its volume was created.
+            let title: String? =
+                surroundings.storedVolumes.contains(expected)
+                ? expected
+                : surroundings.storedVolumes.filter {
+                    $0.hasPrefix(prefix) && surroundings.bindDirectory($0) == path
+                }.min()
+            return title.map {
+                Root(volume: String($0.dropFirst(spec.workload.namespace.count + 1)), path: path)
+            }
+        }
+    }
+
+    /// Returns whether `bind` holds different data than `path`: its volume has a service suffix, or it belongs to a file in
+    /// another directory on this host.
+    private func holdsDifferentData(_ bind: DeployedBindMount, from path: String) -> Bool {
+        guard bind.key.map(BindVolumeNaming.volumeName) == bind.root.volume else { return true }
+        guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
+            return false
+        }
+        return surroundings.kind(bind.spec.source) == .file && surroundings.kind(origin.path) != .missing
+            && surroundings.resolvingSymlinks(origin.path) != surroundings.resolvingSymlinks(path)
+    }
+
+    // MARK: Names
+
+    /// Returns `path` in a form that is the same in every checkout: `./…` inside the project, and otherwise absolute.
+    private static func checkoutIndependentPath(of path: String, in directory: String) -> String {
+        directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
+    }
+
+    /// Recovers the project-relative path from the volume's name, because an order may keep the paths of an earlier checkout.
+    /// Returns nil if no parent directory yields that name.
+    private static func checkoutIndependentPath(of root: Root) -> String? {
+        var directory: String = root.path
+        while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {
+            directory = String(directory[..<slash])
+            let key: String = checkoutIndependentPath(of: root.path, in: directory)
+            let usual: String = volumeName(forCheckoutIndependentPath: key)
+            if root.volume == usual || root.volume.hasPrefix(usual + "-") { return key }
+        }
+        return nil
+    }
+
+    private static func volumeName(forCheckoutIndependentPath key: String) -> String {
+        let last: [Character] = (key.split(separator: "/").last ?? "").prefix(40).map {
+            $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
+        }
+        return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
+    }
+
+    private static func suffixedVolumeName(of path: String, _ spec: WorkloadSpec) -> String {
+        "\(defaultVolumeName(of: path, in: spec.directory))-\(spec.workload.name.prefix(40))"
+    }
+}

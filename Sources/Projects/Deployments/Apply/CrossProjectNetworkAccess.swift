@@ -1,0 +1,70 @@
+// Grants access to a project's services for callers that its file doesn't start: other projects' services in a shared network,
+// and `mesh run`.
+
+import Applications
+import HostClient
+import HostSupport
+import Identity
+import Planning
+import Primitives
+import Workloads
+
+package struct CrossProjectNetworkAccess {
+    /// The plan's workloads, with the rules for cross-project connections added.
+    private(set) var workloads: [ComposeWorkload]
+    /// The specs of other projects' workloads that share a network with this project.
+    package private(set) var others: [WorkloadSpec] = []
+    /// The table of callers from other projects, which `mesh plan` prints.
+    package private(set) var report = ""
+
+    init(_ plan: ComposePlan, in paths: MeshPaths) throws(CommandError) {
+        workloads = plan.workloads
+        let specs = StoredOrders.specs(in: paths)
+        let own = Dictionary(grouping: workloads.flatMap(\.networks), by: \.network)
+        others = specs.values.filter { spec in
+            spec.workload.namespace != plan.namespace
+                && spec.networks.contains { theirs in
+                    own[theirs.network]?.contains(where: theirs.sharesNetwork) == true
+                }
+        }.sorted { $0.workload < $1.workload }
+        let links = NetworkLinks(others)
+        let dormant = plan.disabledServicesByNetwork
+        var table = Table(["WORKLOAD", "CALLER FROM ANOTHER PROJECT", "NETWORK", ""])
+        var hasCallers = false
+        for index in workloads.indices {
+            var configuration = workloads[index].configuration
+            let networks = workloads[index].networks
+            CrossProjectNetworkAccess.acceptOneOffRuns(to: &configuration, networks, dormant)
+            let known =
+                others.isEmpty ? [] : specs[configuration.workload]?.decodedConfiguration?.accepts ?? []
+            let callers: [(WorkloadName, String)]
+            do { callers = try links.addNetworkRules(&configuration, in: networks) } catch {
+                throw error.commandError(paths)
+            }
+            for (caller, network) in callers {
+                let isNew = !known.contains { $0.from.matches(caller) }
+                table.addRow([
+                    configuration.workload.description, caller.description, network, isNew ? "new" : "",
+                ])
+                hasCallers = true
+            }
+            workloads[index].configuration = configuration
+        }
+        if hasCallers { report = table.text }
+    }
+
+    /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no other callers accepts
+    /// calls from itself, because its own `mesh run` instances couldn't find it otherwise.
+    private static func acceptOneOffRuns(
+        to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
+        _ dormant: [String: [WorkloadName]]
+    ) {
+        guard networks.contains(where: \.accepts) else { return }
+        // Leave two entries free for the gateway and a port relay.
+        for caller in networks.flatMap({ dormant[$0.network] ?? [] })
+        where configuration.accepts.count + 2 < Limits.configurationListMaximum {
+            configuration.acceptAllPorts(from: caller)
+        }
+        if configuration.accepts.isEmpty { configuration.acceptAllPorts(from: configuration.workload) }
+    }
+}

@@ -1,0 +1,111 @@
+// Finds data protection settings that have no effect. `mesh plan` and `mesh apply` warn about each setting. The deployment order
+// stores the warnings, so that `mesh check` fails until the file is fixed.
+
+import AgentLogic
+import Applications
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Volumes
+import Workloads
+
+package enum IneffectiveProtectionSettings {
+    /// The maximum number of ignored settings stored for one workload.
+    package static let maximum = 16
+
+    /// Returns the `copies`, `backup` and `takeover` settings that don't cover all of their workload's data, or that conflict.
+    ///
+    /// - Parameter isInDomain: whether the host is in a domain. A service that runs on every host is backed up only on a
+    ///   standalone host.
+    package static func coverageGaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
+        -> [WorkloadName: [ConfigurationError]]
+    {
+        var gaps: [WorkloadName: [ConfigurationError]] = [:]
+        for workload in workloads {
+            gaps[workload.spec.workload] = self.coverageGaps(of: workload, isInDomain, paths)
+        }
+        let members = workloads.map { workload in
+            var spec = workload.spec
+            // On a standalone host, generated volumes also group services together.
+            spec.volumes = isInDomain ? workload.dataVolumes : workload.volumes
+            spec.placement.home = ""
+            return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
+        }.filter { !$0.spec.volumes.isEmpty }
+        guard members.count(where: { $0.spec.placement.data.backup != nil }) > 1 else { return gaps }
+        for group in VolumeGroup.volumeSharingSubgroups(of: members) {
+            let passwords = Set(group.backups.map(\.password)).subtracting([""])
+            guard Set(group.backups.map(\.repository)).count > 1 || passwords.count > 1 else { continue }
+            let names = group.members.filter { $0.spec.placement.data.backup != nil }.map(\.spec.workload)
+                .sorted()
+            gaps[names[0], default: []].append(
+                ConfigurationError(
+                    "\(names.map(\.description).joined(separator: " and ")) "
+                        + "share volumes or secrets, so they are backed up together,"
+                        + " but specify different destinations or passwords",
+                    fix: "write the same to: and password: for all"))
+        }
+        return gaps
+    }
+
+    private static func coverageGaps(of workload: AppliedWorkload, _ isInDomain: Bool, _ paths: MeshPaths)
+        -> [ConfigurationError]
+    {
+        let name = workload.spec.workload
+        let data = workload.spec.placement.data
+        let keys = [
+            ("copies", data.copies > 1), ("backup", data.backup != nil), ("takeover", data.takesOver),
+        ]
+        .filter(\.1).map(\.0)
+        guard !keys.isEmpty else { return [] }
+        let subject =
+            "\(name): \(keys.joined(separator: " and ")) \(keys.count == 1 ? "has" : "have") no effect"
+        if isInDomain, workload.spec.placement.count == .eachHost {
+            return [
+                ConfigurationError(
+                    "\(subject) on a service that runs on each host",
+                    fix: "keep the data in a service that runs once")
+            ]
+        }
+        if data.takesOver, let mount = workload.spec.mounts.first(where: { $0.role == .local }) {
+            return [
+                ConfigurationError(
+                    "\(name): takeover has no effect with \(mount.displayName), which never leaves its host",
+                    fix: "write copies: 2 instead of takeover")
+            ]
+        }
+        let mounts = UnprotectedMount.all(of: workload.configuration, workload.spec, paths)
+        guard mounts.isEmpty, workload.dataVolumes.isEmpty else {
+            return mounts.map { ConfigurationError("\(subject) on \($0.displayText)", fix: $0.advice) }
+        }
+        return [
+            ConfigurationError(
+                "\(subject) without a mount that holds data", fix: "mount a volume, or remove the setting")
+        ]
+    }
+
+    /// Returns the findings for `mesh check`. Recomputes the coverage gaps, because the orders of earlier releases don't store them.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let runner = try? RunnerClient(paths) else { return [] }
+        var found: [ConfigurationError: String] = [:]
+        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
+            let works = (try? hosts.placedWorkloads().works) ?? []
+            let workloads = works.compactMap { work -> AppliedWorkload? in
+                guard let spec = (try? hosts.order(of: work.workload))?.spec,
+                    let typed = spec.decodedConfiguration
+                else {
+                    return nil
+                }
+                return AppliedWorkload(
+                    spec: spec, configuration: typed, generatedVolumes: spec.generatedVolumes)
+            }
+            let gaps = coverageGaps(in: workloads, isInDomain: hosts.scope == .domain, paths)
+            for spec in workloads.map(\.spec) {
+                for setting in spec.ignoredSettings + (gaps[spec.workload] ?? []) {
+                    found[setting] = spec.source
+                }
+            }
+        }
+        return found.map { .bad("settings", "\($1): \($0.what)", fix: $0.fix) }.sorted { $0.text < $1.text }
+    }
+}

@@ -1,0 +1,170 @@
+// Builds a compose project's images with buildah, configured to interpret a Dockerfile as Docker does.
+//
+// Theory of operation
+//
+//   buildah retains each image and its intermediate layers under a tag that mesh chooses. An unchanged context therefore yields
+//   the same image, and restarts nothing. Images are built and exported in Docker's format, the only one with health checks.
+//   A base image comes from mesh's store if it is there, and is built first if the project builds it.
+
+import Applications
+import Glibc
+import HostSupport
+import Images
+import Primitives
+import Workloads
+
+struct ProjectImageBuilder {
+    var received: ReceivedProject?
+    var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
+    private var open: [ImageName: ComposeWorkload] = [:]
+    private let names: Set<ImageName>
+    private let store: ImageStore
+    private let isFresh: Bool
+    private let pulls: Bool
+
+    /// - Parameters:
+    ///   - isFresh: whether to rebuild images that already exist.
+    ///   - pulls: whether to pull base images again.
+    init(_ services: [ComposeWorkload], paths: MeshPaths, isFresh: Bool, pulls: Bool) {
+        for service in services.reversed() where service.build != nil {
+            if let name = try? ImageName(parsing: service.configuration.image.name) { open[name] = service }
+        }
+        names = Set(open.keys)
+        store = ImageStore(paths: paths)
+        self.isFresh = isFresh
+        self.pulls = pulls
+    }
+
+    func buildsImage(_ name: ImageName) -> Bool { names.contains(name) }
+
+    /// Builds the image `name` if it is needed. Each image is built at most once.
+    mutating func buildIfNeeded(_ name: ImageName) throws(CommandError) {
+        guard let service = open.removeValue(forKey: name),
+            let order = service.build.map({ received?.withReceivedContext($0) ?? $0 }),
+            isFresh || service.pulling == .builds || store.image(name) == nil
+        else { return }
+        let location = "\(service.file):\(order.line): \(service.service)"
+        let path = try ProjectImageBuilder.dockerfilePath(order, location)
+        var bytes = order.inline.map { Array($0.utf8) }
+        if let path { bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum) }
+        let dockerfile = bytes.map { Dockerfile($0, arguments: order.arguments) }
+        let bases = try resolveBaseImages(of: order, dockerfile, building: name)
+        let buildah = try Buildah(
+            in: store.paths, local: Set(bases.values.map(\.name).filter(\.hasLocalRegistry).map(\.registry)))
+        defer { buildah.cleanUp() }
+        var options = try buildahOptions(of: order, bases, buildah)
+        if let dockerfile {
+            options += ["--file", try buildah.writeFile("Dockerfile", dockerfile.text)]
+            if let path, FileStatus(path + ".dockerignore") != nil {
+                options += ["--ignorefile", path + ".dockerignore"]
+            }
+        } else if let file = order.dockerfile {
+            options += ["--file", file]
+        }
+        UserNotices.send("mesh: building \(name.shortName)\n")
+        let built = try buildah.build(order.context, options, as: name)
+        guard built.hasSucceeded else {
+            let said =
+                String(decoding: built.output, as: UTF8.self).lines.suffix(10)
+                + built.errorOutput.lines.suffix(20).dropLast()
+            UserNotices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
+            throw CommandError(
+                "cannot build \(location): " + ImageToolErrors.lastErrorMessage(built.errorOutput),
+                fix: dockerfile?.hereDocumentLine.map {
+                    "line \($0) of its Dockerfile has a here-document (<<), "
+                        + "which requires buildah 1.33 or later"
+                } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
+        }
+        var image = try store.fetchAndStore(try buildah.exportImage(name), as: name)
+        // Inherit the base image's health check here, because mesh stores it outside the OCI configuration, where buildah doesn't
+        // see it.
+        if image.healthCheck == nil, let base = dockerfile?.healthCheckBaseImage(of: order.target),
+            let check = bases[base]?.image?.healthCheck
+        {
+            image.healthCheck = check
+            try store.assignName(name, to: image)
+        }
+    }
+
+    /// Returns the Dockerfile's path, or nil if the Dockerfile is inline or in a remote repository.
+    private static func dockerfilePath(_ order: ComposeBuild, _ location: String) throws(CommandError)
+        -> String?
+    {
+        guard order.isLocal else { return nil }
+        guard FileStatus(order.context)?.isDirectory == true else {
+            throw CommandError(
+                "cannot build \(location): \(order.context) is not a directory",
+                fix: "correct the build context")
+        }
+        guard order.inline == nil else { return nil }
+        let paths =
+            order.dockerfile.map { [$0] }
+            ?? ["Dockerfile", "dockerfile", "Containerfile"].map { "\(order.context)/\($0)" }
+        guard let path = paths.first(where: { FileStatus($0) != nil }) else {
+            throw CommandError(
+                "cannot build \(location): \(paths[0]) does not exist",
+                fix: "set dockerfile: to a path relative to the build context")
+        }
+        return path
+    }
+
+    private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
+
+    /// Returns the base images by their names in the Dockerfile, and first builds those that the project builds. buildah fetches
+    /// any base that has no stored image.
+    private mutating func resolveBaseImages(
+        of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
+    ) throws(CommandError) -> Bases {
+        var texts = order.images
+        for (written, name) in dockerfile?.images ?? [] where order.directories[name] == nil {
+            (texts[written], texts[name]) = (order.images[name] ?? name, order.images[name] ?? name)
+        }
+        var bases: Bases = [:]
+        for (word, text) in texts.sorted(by: { $0.key < $1.key }) {
+            guard let name = try? ImageName(parsing: text) else { continue }
+            try buildIfNeeded(name)
+            // Don't use the stored image as the base if it has the name being built, because the image would be built on top of itself.
+            let isTaken = name != own && (buildsImage(name) || !pulls && !order.pulls)
+            if isTaken, !buildsImage(name) { try refreshBase(name) }
+            bases[word] = (name, isTaken ? store.image(name) : nil)
+        }
+        return bases
+    }
+
+    private func buildahOptions(of order: ComposeBuild, _ bases: Bases, _ buildah: Buildah)
+        throws(CommandError)
+        -> [String]
+    {
+        var options = order.options + (order.target.isEmpty ? [] : ["--target", order.target])
+        if order.pulls { options.append("--pull-always") }
+        for (name, value) in order.arguments.sorted(by: { $0.key < $1.key }) {
+            options += ["--build-arg", "\(name)=\(value)"]
+        }
+        var contexts = order.directories
+        for (word, base) in bases {
+            if let image = base.image {
+                contexts[word] = "container-image://" + (try buildah.importImage(image))
+            } else if try !buildah.hasImage(base.name.shortName) {
+                // Use the fully qualified name, because the host's aliases map some short names to registries other than Docker's.
+                contexts[word] = "docker-image://" + base.name.reference
+            } else if order.images[word] != nil {
+                contexts[word] = "docker-image://" + base.name.shortName
+            }
+        }
+        for (name, place) in contexts.sorted(by: { $0.key < $1.key }) {
+            options += ["--build-context", "\(name)=\(place)"]
+        }
+        for (index, (name, secret)) in order.secrets.enumerated() {
+            switch secret {
+            case .copy(let path): options += ["--secret", "id=\(name),src=\(path)"]
+            case .text(let text):
+                options += ["--secret", "id=\(name),src=\(try buildah.writeFile("secret-\(index)", text))"]
+            case .output(let command):
+                let path = try buildah.writeFile("secret-\(index)", "")
+                try FileContent.write(try SecretCommandRunner.output(of: command), to: path)
+                options += ["--secret", "id=\(name),src=\(path)"]
+            }
+        }
+        return options
+    }
+}

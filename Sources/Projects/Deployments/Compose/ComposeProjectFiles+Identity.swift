@@ -1,0 +1,73 @@
+// Identifies a compose project from its path, by collecting the facts that `ProjectIdentityResolver` needs.
+
+import Applications
+import HostSupport
+import Planning
+import SystemIO
+import Workloads
+
+extension ComposeProjectFiles {
+    struct IdentifiedProject {
+        /// The project's files, with symbolic links resolved if the project's identity requires that.
+        let files: ComposeProjectFiles
+        let project: KnownProject
+        let hasExplicitName: Bool
+    }
+
+    /// Determines which project these files belong to.
+    ///
+    /// - Parameter name: reads the project's name from the given files, with or without the variables that earlier releases ignored.
+    func identifyProject(
+        _ options: ComposeCommandLineOptions, _ paths: MeshPaths,
+        name: (ComposeProjectFiles, _ followsVariables: Bool) throws -> ComposeProject.ProjectNameChoice
+    ) throws -> IdentifiedProject {
+        let typed: ComposeProject.ProjectNameChoice = try name(self, true)
+        if let sent = options.received?.identity {
+            return IdentifiedProject(
+                files: self, project: KnownProject(sent, .recorded), hasExplicitName: typed.isExplicit)
+        }
+        var choice = ProjectIdentityResolver(writtenName: typed.text, typedDirectory: directory)
+        let real: ComposeProjectFiles = followingLinks(options)
+        if real.files != files || real.directory != directory, let earlier = try? name(real, true) {
+            choice.resolved = ProjectIdentityResolver.Candidate(
+                name: earlier.text, directory: earlier.isExplicit ? nil : real.directory)
+            if !typed.isExplicit, earlier.text != typed.text {
+                (choice.otherReleases, choice.linkTarget) = (
+                    siblingReleaseDirectories(of: real.directory), real.directory
+                )
+            }
+        }
+        // Read the name from a separate `ComposeProjectFiles`, so that the files it opens aren't recorded as the project's inputs.
+        if hasEnvSourcesOldReleasesIgnore(options), let earlier = try? name(followingLinks(options), false),
+            earlier.text != choice.resolved?.name ?? typed.text
+        {
+            choice.nameWithoutVariables = earlier.text
+        }
+        let project: KnownProject = try KnownProjects(paths).project(
+            for: choice, refusesEjected: options.refusesEjected)
+        return IdentifiedProject(
+            files: project.identity.followsLinks && choice.resolved != nil ? real : self, project: project,
+            hasExplicitName: typed.isExplicit)
+    }
+
+    private func hasEnvSourcesOldReleasesIgnore(_ options: ComposeCommandLineOptions) -> Bool {
+        let variables: [String: String] = ProcessEnvironment.environment()
+        return variables["COMPOSE_ENV_FILES"] != nil || variables[ComposeEnvironment.disablingVariable] != nil
+            || ComposeEnvironment.initialEnvFileDirectory(options) != directory
+    }
+
+    /// Returns the unlinked release directories next to `target`, if `target` is in a `siblingReleaseDirectories` directory. Capistrano and
+    /// similar tools move the symbolic link `current` from one such directory to the next.
+    private func siblingReleaseDirectories(of target: String) -> [ProjectIdentityResolver.Candidate] {
+        let top: String = FilePath.resolvingSymlinks(FilePath.directory(of: directory))
+        guard FilePath.directory(of: target) == top + "/releases" else { return [] }
+        // Skip release directories that a symbolic link points to, because each belongs to that link's project.
+        let linked = Set(
+            FileBytes.entryNames(inDirectory: top).map { FilePath.resolvingSymlinks("\(top)/\($0)") })
+        return FileBytes.entryNames(inDirectory: top + "/releases").compactMap { name in
+            let path: String = "\(top)/releases/\(name)"
+            return linked.contains(path)
+                ? nil : ProjectIdentityResolver.Candidate(name: name, directory: path)
+        }
+    }
+}

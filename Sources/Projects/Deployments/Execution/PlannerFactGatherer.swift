@@ -1,0 +1,207 @@
+// Collects the planner's input (deployment orders and host statuses) from this host's runner, and answers the planner's follow-up
+// queries.
+
+import AgentLogic
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Orders
+import Placement
+import Planning
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+struct PlannerFactGatherer {
+    private let directories: MeshDirectories
+    private let source: (any ProjectSource)?
+    /// The connection to this host's runner, or nil if no workload is managed yet.
+    private let runner: RunnerClient?
+    private let domain: DomainHosts?
+    /// The deadline shared by all waits to see whether a newly started program keeps running.
+    private let startDeadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
+    /// The archives of directories, by their digests.
+    private(set) var archives: [String: [UInt8]] = [:]
+    private var paths: MeshPaths { directories.paths }
+
+    init(_ directories: MeshDirectories, source: (any ProjectSource)?) throws {
+        self.directories = directories
+        self.source = source
+        runner = try RunnerClient.connectIfWorkloadsExist(directories)
+        domain = try runner.flatMap { try DomainHosts($0) }
+    }
+
+    func facts(for intent: Intent) throws -> DomainFacts {
+        let trust: TrustFiles? = try TrustFiles(paths)
+        let issued: [IdentityPattern]? = trust?.issuer?.contents.names
+        // Only an invited host is limited to the workload names that its issuer permits. A host with the root key may deploy
+        // anything, and only invited hosts know of other hosts' workloads.
+        let invited: [IdentityPattern]? =
+            trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
+        try waitForDomainOrders(for: intent, isInvited: invited != nil)
+        var facts = DomainFacts(
+            own: try runner.map { try scopeFacts(DomainHosts(own: $0)) }
+                ?? .empty(on: ImageServerWorkload.localHostName(paths) ?? ""),
+            domain: try domain.map(scopeFacts), now: WallTime.current(),
+            entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
+        facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
+        facts.operatorNames = domain?.key?.certificate.contents.names
+        // If this host has yet to join the domain's scheduling, defer the check of its permitted names until it knows the
+        // domain's workloads.
+        facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
+        facts.isRoot = geteuid() == 0
+        facts.mayRunGateway =
+            (facts.isRoot || FileStatus(MeshPaths.systemNodeDirectory) == nil)
+            && issued?.contains { $0.matches(.gateway) } != false
+        return facts
+    }
+
+    /// Waits until the runner has received the domain's deployment orders, which it lacks just after starting. Commands that
+    /// affect only this host's own orders don't wait.
+    private func waitForDomainOrders(for intent: Intent, isInvited: Bool) throws {
+        guard let domain else { return }
+        switch intent {
+        case .apply(let project, _):
+            if project.workloads.contains(where: { domain.mayOperate($0.spec.workload) }) {
+                try domain.waitUntilSynced()
+            } else {
+                guard isInvited, !project.workloads.isEmpty else { return }
+                try? domain.waitUntilSynced()
+            }
+            try domain.waitForNewHosts()
+        case .change(_, let selection, _):
+            let own = Set(try DomainHosts(own: domain.runner).placedWorkloads().works.map(\.workload))
+            if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
+                try domain.waitUntilSynced()
+            }
+        case .run(let run):
+            let name: WorkloadName = run.workload.spec.workload
+            guard run.mustRunOnDataHost, domain.mayOperate(name),
+                StoredOrders.order(PlacementOrder.storeKey(of: name), .host, in: paths)?.spec == nil
+            else { return }
+            try domain.waitUntilSynced()
+            try domain.waitForNewHosts()
+        case .update(_, .host), .reset: return
+        case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilSynced()
+        }
+    }
+
+    private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
+        let view: DomainVolumeView = try hosts.volumeView()
+        var orders: [WorkloadName: PlacementOrder] = [:]
+        for name in view.list.works.map(\.workload) {
+            if let order = try hosts.fetchAcceptedOrder(.order(name)), order.spec != nil {
+                orders[name] = order
+            }
+        }
+        return ScopeFacts(hosts.scope, view, orders: orders)
+    }
+
+    private func blockedVolumes(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeBlockDetails] {
+        guard let group = try hosts.volumeGroup(of: name) else { return [] }
+        let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
+        return try group.volumes.compactMap { try BlockedVolume(among: [$0], home: group.home, hosts) }.map {
+            VolumeBlockDetails(
+                $0.hold.reason, location: $0.location, isOnlyInstance: $0.isOnlyVersion,
+                isMounted: own.contains($0.volume), description: $0.reason)
+        }
+    }
+
+    private func hostsClient(for scope: OrderScope) -> DomainHosts? {
+        scope == .domain ? domain : runner.map(DomainHosts.init(own:))
+    }
+
+    // MARK: Planner queries
+
+    mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
+        switch question {
+        case .path(let path): return .path(state(of: readablePath(for: path)))
+        case .marks(let path): return .marks(FormerVolumeEvidence.marksAlongPath(of: path, paths))
+        case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
+        case .holds(let name, let scope):
+            return .holds(try hostsClient(for: scope).map { try blockedVolumes(of: name, $0) } ?? [])
+        case .pathOwners(let asked):
+            return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
+        case .file(let path, let confinement):
+            // Skip the confinement for a received file that isn't installed yet, because it can't escape a bind mount of this host.
+            let place: String = readablePath(for: path)
+            let file: EmbeddedFile? = EmbeddedFile(
+                at: place, confinement: place == path ? confinement : nil, paths)
+            return .files(file.map { [$0] } ?? [])
+        case .storedVolume(let title): return .files(EmbeddedFile.all(ofVolume: title, paths))
+        case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
+        case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
+        case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)
+        case .archive(let path): return .archive(try archiveDirectory(path))
+        case .realPath(let path): return .text(FilePath.resolvingSymlinks(path))
+        case .backupKey(let id, let volume):
+            var settings = BackupSettings()
+            settings.keyID = id
+            return .text(BackupKey.storedKey(settings, of: volume, paths)?.text)
+        case .lastBackupKey(let volumes): return .text(BackupKey.lastSavedKey(of: volumes, paths)?.text)
+        case .formerOrder(let name, let scope):
+            return .order(try hostsClient(for: scope)?.order(of: name, former: true))
+        case .configuration(let text, let source):
+            let domain: String? = TrustFiles.trustDomainName(paths)
+            return .configuration(
+                (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
+        case .hasImage(let name, let digest):
+            return .flag(ImageStore(paths: paths).image(name, digest: digest) != nil)
+        case .lasts(let name, let scope): return .flag(try keepsRunning(name, in: scope))
+        case .knowsDomain: return .flag(try domain?.hasCompleteDomainView() ?? true)
+        case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
+        case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
+        case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
+        case .policy: return .policy((try? StoredPolicies.compiledPolicy(paths)) ?? nil)
+        }
+    }
+
+    private func readablePath(for path: String) -> String { source?.readablePath(for: path) ?? path }
+
+    private func state(of path: String) -> PathState {
+        guard let status = FileStatus(path) else {
+            var parent: String = FilePath.directory(of: path)
+            while parent != "/", FileStatus(parent, followsLink: false) == nil {
+                parent = FilePath.directory(of: parent)
+            }
+            return .missing(
+                isCreatable: FileStatus(path, followsLink: false) == nil
+                    && FileStatus(parent)?.isDirectory == true
+                    && access(parent, W_OK | X_OK) == 0)
+        }
+        // Don't treat an unreadable directory as empty, because it may hold files of a container image's user.
+        let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
+        return status.isDirectory && !isClosed && FileBytes.entryNames(inDirectory: path).isEmpty
+            ? .emptyDirectory : .filled
+    }
+
+    private mutating func archiveDirectory(_ path: String) throws(CommandError) -> DirectoryArchive? {
+        guard FileStatus(readablePath(for: path)) != nil else { return nil }
+        let archive: FileArchive
+        do { archive = try FileArchive(directory: readablePath(for: path)) } catch {
+            throw CommandError(
+                "cannot send \(path) to other hosts: \(error.what)", fix: "apply it again", exitCode: 2)
+        }
+        let bytes: [UInt8] = archive.encoded()
+        let digest: String = FileArchive.digest(of: bytes)
+        archives[digest] = bytes
+        return DirectoryArchive(digest: digest, isEmpty: archive.entries.isEmpty)
+    }
+
+    /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
+    /// new runner. Returns true if the result is still unknown after that.
+    private func keepsRunning(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
+        guard let hosts = hostsClient(for: scope) else { return true }
+        var lasts: Bool?
+        try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
+            lasts = try hosts.placerSnapshot().isStayingUpIfKnown(name, in: scope)
+            return lasts != nil
+        }
+        return lasts ?? true
+    }
+}

@@ -1,0 +1,54 @@
+// Adds to a domain's deployment orders the references to the archives of a project's read-only directories.
+
+import Identity
+import Orders
+import Workloads
+
+struct ProjectDirectoryArchiver {
+    /// The archives that are new to a workload, by digest, each with the workloads whose current deployment orders don't refer to it.
+    private(set) var new: [String: [WorkloadName]] = [:]
+    private var stored: Set<String> = []
+    private let draft: PlanDraft
+
+    init(_ draft: PlanDraft) { self.draft = draft }
+
+    /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
+    /// mount stays an ordinary bind mount.
+    mutating func attachArchives(
+        _ spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: OrderScope
+    ) {
+        for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
+            spec.mounts[index].files = archiveReference(
+                for: mount, in: spec, previous: current?.mount(withSameTargetAs: mount)?.files)
+        }
+        spec.mounts.removeAll { $0.role == .project && $0.files == nil }
+    }
+
+    private mutating func archiveReference(
+        for mount: Mount, in spec: WorkloadSpec, previous current: ArchivedProjectDirectory?
+    )
+        -> ArchivedProjectDirectory?
+    {
+        guard let path = mount.path, let here = draft.facts.domain?.localHostName else { return nil }
+        let relative = String(path.dropFirst(spec.directory.count + 1))
+        let former: ArchivedProjectDirectory? = current?.relativePath == relative ? current : nil
+        let archive: DirectoryArchive? = draft.archive(of: path)
+        // Keep the previously applied files if this checkout lacks them, because a second checkout may simply be incomplete.
+        guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
+            if former != nil {
+                draft.plan.notes.append(
+                    "note: \(path) has no files here, so \(spec.workload) keeps the previously applied files"
+                )
+            }
+            return former
+        }
+        let digest: String = archive.digest
+        if stored.insert(digest).inserted { draft.add(.storeDirectory(path, digest: digest)) }
+        // Keep the existing reference if another checkout has identical files, unless the original checkout has moved.
+        if let former, former.digest == digest, former.host != here || draft.exists(former.path) {
+            return former
+        }
+        if former?.digest != digest { new[digest, default: []].append(spec.workload) }
+        return ArchivedProjectDirectory(digest: digest, host: here, path: path, relativePath: relative)
+    }
+}

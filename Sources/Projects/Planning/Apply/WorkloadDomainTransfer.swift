@@ -1,0 +1,116 @@
+// Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
+// other hosts later.
+//
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its launch version. The runner uses
+// that version to match the running instances to the new order. This host becomes the home of workloads with volumes.
+
+import AgentLogic
+import Applications
+import Identity
+import Orders
+import Placement
+import Workloads
+
+struct WorkloadDomainTransfer {
+    private let draft: PlanDraft
+    /// This host's deployment orders that are transferred to the domain, each sorted after its dependencies.
+    private var orders: [PlacementOrder] = []
+    /// The workloads that stay local to this host, because the domain already has workloads with the same names.
+    private(set) var duplicates: [WorkloadName] = []
+
+    /// - Parameter names: the workloads to transfer, along with their dependencies; nil for all workloads.
+    init(_ names: Set<WorkloadName>?, _ draft: PlanDraft) {
+        self.draft = draft
+        let own: [WorkloadName: PlacementOrder] = draft.facts.own.orders
+        var chosen: Set<WorkloadName> = names ?? Set(own.keys)
+        var rest = Array(chosen)
+        while let name = rest.popLast() {
+            rest += (own[name]?.spec?.needs ?? []).map(\.workload).filter { chosen.insert($0).inserted }
+        }
+        var specs: [WorkloadSpec] = []
+        for name in chosen.sorted()
+        where own[name] != nil && !IdentityPattern.meshOwn.matches(name) && draft.facts.mayOperate(name) {
+            if draft.facts.domain?.orders[name] != nil {
+                duplicates.append(name)
+            } else {
+                specs += [name, name.portRelay].compactMap { own[$0]?.spec }
+            }
+        }
+        orders = StartDependency.sorted(specs) { $0 }.compactMap { own[$0.workload] }
+    }
+
+    /// Adds the operations that transfer the workloads, and returns whether there were any to transfer.
+    @discardableResult
+    func addOperations() throws(PlanRefusal) -> Bool {
+        guard !orders.isEmpty else { return false }
+        transferHostSettingsToDomain()
+        var planned: [PlannedOrder] = []
+        for order in orders {
+            for var part in try domainOrders(order.subject) {
+                // Transfer the previous deployment order too, so that `mesh rollback` keeps working.
+                if draft.facts.own.orders[part.name] != nil,
+                    let former = draft.formerOrder(of: part.name, in: .host),
+                    let subject = try domainOrders(former.subject).first?.subject
+                {
+                    part.former = .earlier(subject, issuedAt: former.issuedAt)
+                }
+                // Remove duplicates, because a workload that already has a port relay would produce a second deployment order for
+                // that relay.
+                planned.removeAll { $0.name == part.name }
+                planned.append(part)
+            }
+        }
+        let keys: [WorkloadName: String] = draft.volumeGroupKeys(with: planned.compactMap(\.subject.spec))
+        for (index, order) in planned.enumerated() {
+            guard case .run(var spec, let isStopped, let turn) = order.subject else { continue }
+            spec.placement.data.group = keys[order.name] ?? ""
+            planned[index].subject = .run(spec, isStopped: isStopped, turn: turn)
+        }
+        draft.addOrders(planned, in: .domain)
+        return true
+    }
+
+    /// Transfers to the domain the labels and the scheduling status (`duty`) that this host had while it was standalone.
+    private func transferHostSettingsToDomain() {
+        guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
+            status.duty != .open || !status.labels.isEmpty,
+            draft.facts.operatorNames?.contains(.everything) == true
+        else { return }
+        let labels: [String: String] = (domain.view.status(of: domain.localHostName)?.labels ?? [:])
+            .merging(status.labels) { old, _ in old }
+        draft.add(.placeHost(domain.localHostName, duty: status.duty.rawValue, labels: labels, .domain))
+        draft.add(
+            .placeHost(
+                domain.localHostName, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
+    }
+
+    private func domainOrders(_ subject: PlacementOrder.Subject) throws(PlanRefusal) -> [PlannedOrder] {
+        guard case .run(let spec, let isStopped, let turn) = subject, let domain = draft.facts.domain else {
+            return []
+        }
+        guard let configuration = draft.configuration(of: spec) else {
+            throw .invalid(
+                "cannot read the config of \(spec.workload)",
+                fix: "remove the workload with mesh rm, and apply it again")
+        }
+        let workload = AppliedWorkload(spec: spec, configuration: configuration)
+        // A port relay publishes its ports itself.
+        let parts: [AppliedWorkload] =
+            IdentityPattern.meshOwn.matches(spec.workload)
+            ? [workload]
+            : PortPublishing(scope: .domain, draft: draft).splitOffPortRelay(
+                FileEmbedder(draft).withFilesAdded(to: workload, in: .domain), after: nil)
+        return parts.map { part in
+            var adopted: WorkloadSpec = draft.salted(
+                part.spec(continuing: part.spec.workload == spec.workload ? spec : nil))
+            if adopted.needsHome {
+                adopted.placement.isExclusive = true
+                adopted.setHome(to: domain.localHostName, knownHosts: domain.view.hosts)
+                BindOrigins.defaultOriginsToHome(&adopted)
+            }
+            return PlannedOrder(
+                adopted.workload, .run(adopted, isStopped: isStopped, turn: turn),
+                because: "share with the domain")
+        }
+    }
+}

@@ -1,0 +1,220 @@
+// Decides which project a command refers to. Performs no I/O.
+//
+// Theory of operation
+//
+//   docker compose identifies a project by its name alone. mesh stores a project under a namespace, which is a DNS label. The
+//   first project gets the label derived from its name, and a later project with the same label gets a suffix.
+//
+//   Earlier releases resolved symbolic links in a project's path, and ignored some of compose's variables. The projects that
+//   they created keep their namespaces, and the name that compose would use becomes an alias for them.
+
+import Applications
+import Identity
+import Primitives
+import Workloads
+
+package struct ProjectIdentityResolver {
+    /// A candidate name and directory for the project, from one interpretation of its path.
+    package struct Candidate {
+        package let name: String
+        /// The project's directory. Nil if the name is explicit, and so refers to the same project in every directory.
+        package let directory: String?
+
+        package init(name: String, directory: String?) {
+            self.name = name
+            self.directory = directory
+        }
+    }
+
+    private let writtenName: String
+    package let typedDirectory: String?
+    /// The name and directory with all symbolic links resolved, or nil if the path has no links.
+    package var resolved: Candidate?
+    /// The candidates for the other directories in `releases`, if a symbolic link points into that directory.
+    package var otherReleases: [Candidate] = []
+    /// The target of the symbolic link that gives the project its name, or nil if the name is explicit.
+    package var linkTarget: String?
+    /// The project's name without the variables that earlier releases ignored, or nil if none of them is set.
+    package var nameWithoutVariables: String?
+
+    private var name: String { ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }
+
+    package init(writtenName: String, typedDirectory: String? = nil) {
+        self.writtenName = writtenName
+        self.typedDirectory = typedDirectory
+    }
+
+    /// Returns whether this recorded identity determines the project, regardless of which other projects exist.
+    package func isDetermined(by recorded: ComposeProjectIdentity) -> Bool {
+        resolved == nil && recorded.writtenName == writtenName
+    }
+
+    /// The identity to use with a host whose release can't list its projects.
+    package var earlierIdentity: ComposeProjectIdentity {
+        ComposeProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
+    }
+
+    package func resolveIdentity(among projects: [KnownProject]) throws(PlanRefusal) -> ComposeProjectIdentity
+    {
+        if resolved != nil, typedDirectory != nil,
+            let same = projects.first(where: {
+                $0.identity.name == name && $0.typedDirectory == typedDirectory
+            })
+        {
+            return same.identity
+        }
+        if let found = try projectOfEarlierRelease(matching: [resolved].compactMap { $0 }, among: projects) {
+            return found
+        }
+        // Don't match an alias that belongs to another link: many applications call their symbolic link `current`, and earlier
+        // releases kept their projects separate.
+        let named: [KnownProject] = projects.filter {
+            $0.identity.name == name
+                && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
+                || $0.wasCreated(as: writtenName)
+                || $0.identity.namespace == name && name != ProgramName.sanitized($0.identity.writtenName)
+        }
+        let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
+        if !mayBeOwn, let found = try projectOfEarlierRelease(matching: otherReleases, among: projects) {
+            return found
+        }
+        // Over ssh the match is ambiguous, because no record says whether this symbolic link refers to an earlier project or to a
+        // later one named after the link.
+        let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
+        if mayBeOwn, try projectOfEarlierRelease(matching: otherReleases, among: aliases) != nil {
+            throw ambiguityError(named)
+        }
+        if let found = try preferredProject(among: named, createdAs: writtenName) {
+            try rejectNameCollision(of: found)
+            return updatedIdentity(found, as: writtenName)
+        }
+        try rejectRetargetedLink(among: projects)
+        try rejectChangedProjectName(among: projects)
+
+        var identity = ComposeProjectIdentity(writtenName: writtenName)
+        if projects.contains(where: { $0.isInUse && $0.identity.namespace == identity.namespace }) {
+            identity.namespace = ProjectIdentityResolver.separateNamespace(for: name)
+        }
+        return identity
+    }
+
+    static func separateNamespace(for name: String) -> String {
+        let suffix: String = "-" + SHA256.hash(Array(name.utf8)).prefix(3).hex
+        return ProgramName.sanitized(
+            String(ProgramName.sanitized(name).prefix(Limits.nameBytesMaximum - suffix.count)))
+            + suffix
+    }
+
+    /// Returns the project that an earlier release created from a symbolic link's target, if any.
+    private func projectOfEarlierRelease(matching readings: [Candidate], among projects: [KnownProject])
+        throws(PlanRefusal)
+        -> ComposeProjectIdentity?
+    {
+        var found: [(project: KnownProject, writtenName: String)] = []
+        for reading in readings {
+            let matches: [KnownProject] = projects.filter { project in
+                project.isInUse && project.identity.followsLinks && project.wasCreated(as: reading.name)
+                    && (!project.identity.isAlias || project.identity.name == name)
+                    && (reading.directory.map(project.mayBeDeployedFrom) ?? true)
+            }
+            if let project = try preferredProject(among: matches, createdAs: reading.name) {
+                found.append((project, reading.name))
+            }
+        }
+        guard found.count <= 1 else { throw ambiguityError(found.map(\.project)) }
+        return found.first.map {
+            var identity: ComposeProjectIdentity = updatedIdentity($0.project, as: $0.writtenName)
+            identity.name = name
+            return identity
+        }
+    }
+
+    /// Picks one of several matching projects, preferring the one that earlier releases chose for this spelling of the name.
+    private func preferredProject(among matches: [KnownProject], createdAs spelling: String)
+        throws(PlanRefusal)
+        -> KnownProject?
+    {
+        guard matches.count > 1 else { return matches.first }
+        if let usual = matches.first(where: {
+            $0.identity.namespace == ProgramName.sanitized(spelling) && $0.isInUse
+        }) {
+            return usual
+        }
+        let used: [KnownProject] = matches.filter(\.isInUse)
+        guard used.count <= 1 else { throw ambiguityError(used) }
+        return used.first ?? matches[0]
+    }
+
+    private func updatedIdentity(_ project: KnownProject, as spelling: String) -> ComposeProjectIdentity {
+        var identity: ComposeProjectIdentity = project.identity
+        let isOwnSpelling: Bool =
+            project.evidence == .namespace || identity.writtenName.lowercased() == spelling.lowercased()
+        guard project.evidence != .recorded, isOwnSpelling else { return identity }
+        identity.name = ComposeProjectIdentity.effectiveName(forWrittenName: spelling)
+        let isNormalized: Bool =
+            identity.namespace == ProgramName.sanitized(identity.name)
+            && identity.namespace != ProgramName.sanitized(spelling)
+        identity.writtenName = isNormalized ? identity.name : spelling
+        return identity
+    }
+
+    private func ambiguityError(_ projects: [KnownProject]) -> PlanRefusal {
+        let names: [String] = projects.map {
+            ComposeProjectIdentity.effectiveName(forWrittenName: $0.identity.writtenName)
+        }
+        .sorted()
+        return .invalid(
+            "\(name) may mean any of the projects \(names.joined(separator: ", ")), which an earlier release has "
+                + "created; nothing was changed",
+            fix: "choose the project with -p NAME, or with name: in the compose file", exitCode: 2)
+    }
+
+    /// Throws if two different names normalize to the same one. For example, compose turns both `магазин-prod` and `склад-prod`
+    /// into `prod`, and they may be two projects or one that was renamed.
+    private func rejectNameCollision(of project: KnownProject) throws(PlanRefusal) {
+        let own: String = ComposeProjectIdentity(writtenName: writtenName).nonASCIILetters
+        let other: String = project.identity.nonASCIILetters
+        guard project.isInUse, !project.identity.isAlias, !own.isEmpty, !other.isEmpty, own != other else {
+            return
+        }
+        throw .invalid(
+            "\(writtenName) and the existing project \(project.identity.writtenName) would both be named \(name), because a "
+                + "name keeps only a-z, 0-9, _ and -; nothing was changed",
+            fix:
+                "set another name: in the compose file, or use -p \(name) for the existing project and its data",
+            exitCode: 2)
+    }
+
+    /// Throws if the symbolic link may previously have pointed to an existing project, such as `crm-1.0` before `crm-1.1`. That
+    /// project may also be unrelated, so the user has to decide.
+    private func rejectRetargetedLink(among projects: [KnownProject]) throws(PlanRefusal) {
+        guard let linkTarget else { return }
+        func lettersOfName(_ name: String) -> String { ProgramName.sanitized("a" + name).filter(\.isLetter) }
+        let parent: String = MountRoles.absolutePath("..", in: linkTarget)
+        let names: [String] = projects.filter { project in
+            project.isInUse && project.identity.followsLinks && !project.identity.isAlias
+                && project.mayBeDeployedFrom(parent)
+                && lettersOfName(project.identity.namespace)
+                    == lettersOfName(String(linkTarget.dropFirst(parent.count)))
+        }.map(\.identity.name).sorted()
+        guard let first = names.first else { return }
+        throw .invalid(
+            "\(name) would be a new project, but an earlier release may have created it as "
+                + "\(names.joined(separator: " or ")), after a former target of its link; nothing was changed",
+            fix:
+                "set name: \"\(first)\" in the compose file to keep that data, or use -p \(name) for a new project",
+            exitCode: 2)
+    }
+
+    /// Throws if an earlier release resolved this same command to a different project, whose data the user may expect.
+    private func rejectChangedProjectName(among projects: [KnownProject]) throws(PlanRefusal) {
+        guard let former = nameWithoutVariables.map(ComposeProjectIdentity.effectiveName),
+            projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
+        else { return }
+        throw .invalid(
+            "compose's variables choose the new project \(name), but an earlier release ignored them, and may have "
+                + "created \(former) for this command; nothing was changed",
+            fix: "use -p \(former) for the existing project and its data, or -p \(name) for a new one",
+            exitCode: 2)
+    }
+}

@@ -1,0 +1,48 @@
+// Decides whether a service may start with directories that its user has emptied or replaced, although mesh has blocked their volumes.
+
+import Identity
+import Placement
+
+/// A volume in a workload's group that mesh has blocked from use, with the reason.
+package struct VolumeBlockDetails {
+    let reason: VolumeLineageRecord.StartBlocker.Reason
+    /// The user's directory, if the volume backs a bind mount; otherwise empty.
+    let location: String
+    /// Whether no host has a copy that the directory could be compared with.
+    let isOnlyInstance: Bool
+    /// Whether the workload itself mounts the volume.
+    let isMounted: Bool
+    let description: String
+
+    package init(
+        _ reason: VolumeLineageRecord.StartBlocker.Reason, location: String, isOnlyInstance: Bool,
+        isMounted: Bool,
+        description: String
+    ) {
+        (self.reason, self.location, self.description) = (reason, location, description)
+        (self.isOnlyInstance, self.isMounted) = (isOnlyInstance, isMounted)
+    }
+}
+
+enum VolumeResetPlanner {
+    /// Unblocks a workload's volumes if the user appears to have reset the service by removing it and its files. Every blocked
+    /// volume in the group must look like such a reset.
+    static func plan(_ state: AwaitedState, _ draft: PlanDraft) {
+        guard state.acceptsOnlyInstance, case .holds(let holds)? = draft.ask(.holds(state.name, state.scope)),
+            let own = holds.first(where: \.isMounted), holds.allSatisfy({ looksLikeReset($0, state) })
+        else { return }
+        let fate: String = own.isOnlyInstance ? "it has no copy" : "its copy is set aside"
+        draft.add(
+            .acceptVolumes(
+                of: state.name, state.scope,
+                notice:
+                    "note: \(own.description); \(fate), and \(state.name) starts with the data that is there now"
+            ))
+    }
+
+    private static func looksLikeReset(_ hold: VolumeBlockDetails, _ state: AwaitedState) -> Bool {
+        guard state.isFirstStart, !hold.location.isEmpty else { return hold.isOnlyInstance }
+        return hold.isOnlyInstance || hold.reason == .emptied
+            || hold.reason == .foreign && state.newDirectories.contains(hold.location)
+    }
+}
