@@ -82,9 +82,9 @@ jobs:
           persist-credentials: false
       - name: Compare the tag with the version
         run: |
-          version=$(sed -nE 's/.*let version = "(.*)".*/\1/p' Sources/Base/Primitives/Release.swift)
+          version=$(sed -nE 's/.*let version = "(.*)".*/\1/p' Sources/Base/Primitives/MeshRelease.swift)
           if [[ -z $version || $GITHUB_REF_NAME != *"$version" ]]; then
-            echo "error: the tag $GITHUB_REF_NAME doesn't end with '$version', the version in Sources/Base/Primitives/Release.swift" >&2
+            echo "error: the tag $GITHUB_REF_NAME doesn't end with '$version', the version in Sources/Base/Primitives/MeshRelease.swift" >&2
             exit 1
           fi
       - run: make release

@@ -25,20 +25,20 @@ final class RunDirectoryView {
     /// A descriptor of the directory that holds the view's entries, through which init modifies them.
     private(set) var directory: Int32 = -1
     /// The root of the view as it is mounted in the workload's tree.
-    private(set) var mounted: Int32 = -1
+    var mounted: Int32 = -1
 
     private(set) var notices = RunViewWarnings()
     private var linkCounts = LinkCountLockTracker()
 
     private let name: String
-    private let access: MaskedTree.Access
+    let access: MaskedTree.Access
     private let gate: RunOpenInterceptor
     private var isGated: Bool = false
     /// A tmpfs that always covers the host's /run, so that the host's entries stay hidden while the view above it is replaced.
-    private var base: Int32 = -1
+    var base: Int32 = -1
     /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     private var store: RunViewStore?
-    private var isAttached: Bool = false
+    var isAttached: Bool = false
     private var entries: [SystemText: RunEntryInodes] = [:]
     /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
     /// host's unmount.
@@ -52,8 +52,8 @@ final class RunDirectoryView {
     /// Until this time, entries missing from the view are restored, instead of being deleted from the host.
     private var distrustedUntil = MonotonicTime(nanoseconds: 0)
     /// The detached mount of a new hard-linked view. `attachPendingMounts` attaches it, followed by the mounts in `pending`.
-    private var pendingView: Int32?
-    private var pending: [(name: SystemText, tree: Int32)] = []
+    var pendingView: Int32?
+    var pending: [(name: SystemText, tree: Int32)] = []
 
     private static let repairDelay: MonotonicTime.Duration = .milliseconds(200)
     private static let distrustDuration: MonotonicTime.Duration = .seconds(60)
@@ -478,42 +478,5 @@ final class RunDirectoryView {
         let isFollowed: Bool = access == .following && !isHidden && mount != mesh_mount_of_entry(host, ".")
         hostMounts[name] = isFollowed ? mount : nil
         pending.append((name, tree))
-    }
-
-    // MARK: Attaching mounts in the workload's mount namespace
-
-    /// Attaches the pending mounts.
-    ///
-    /// - Parameter place: opens the directory that the view is mounted on.
-    func attachPendingMounts(on place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure) {
-        let trees: [(name: SystemText, tree: Int32)] = pending
-        pending = []
-        defer { for (_, tree) in trees { close(tree) } }
-        if !isAttached { try attachBaseTmpfs(on: try place()) }
-        if let view = pendingView.take() {
-            if mounted != base {
-                MountSetup.unmountLazily(mounted)
-                close(mounted)
-            }
-            mounted = view
-            try MountSetup.attach(view, on: base, called: path, isReadOnly: false)
-        }
-        for (name, tree) in trees {
-            let place: Int32 = mesh_open_beneath(mounted, name.cString)
-            guard place >= 0 else { continue }
-            // Errors are ignored, because the host may have deleted the entry in the meantime.
-            try? MountSetup.attach(tree, on: place, called: path, isReadOnly: access == .readOnly)
-            close(place)
-        }
-    }
-
-    private func attachBaseTmpfs(on place: Int32) throws(LaunchFailure) {
-        defer { close(place) }
-        try MountSetup.attach(base, on: place, called: path, isReadOnly: false)
-        (mounted, isAttached) = (base, true)
-        guard access == .readOnly else { return }
-        // Stack a read-only mount on top. Init continues to write through the writable mount beneath it.
-        mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
-        try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
     }
 }

@@ -98,9 +98,7 @@ struct AppliedFiles {
         if !composed.isEmpty {
             let project = try LoadedComposeProject(
                 composed, selection, isSearched: paths.isEmpty && selection.file.isEmpty,
-                trustDomain: trustDomain,
-                directories: directories,
-                runsCommands: runsCommands)
+                trustDomain: trustDomain, directories: directories, runsCommands: runsCommands)
             addWorkloads(project.workloads)
             compose = project
         }

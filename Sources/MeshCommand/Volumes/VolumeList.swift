@@ -94,15 +94,10 @@ struct VolumeList: Command {
             let facts = JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)])
             return CommandOutput(text: "\(facts)\n", warning: warning)
         }
-        return CommandOutput(
-            text: rows.isEmpty
-                ? "No volumes are stored here.\n"
-                : table.text + notes
-                    + MovedBindMountReport.unusedDirectoryMessages(of: nil, paths).map {
-                        Table.sanitized($0) + "\n"
-                    }
-                    .joined(),
-            warning: warning)
+        if rows.isEmpty { return CommandOutput(text: "No volumes are stored here.\n", warning: warning) }
+        let unused: [String] = MovedBindMountReport.unusedDirectoryMessages(of: nil, paths)
+        notes += unused.map { Table.sanitized($0) + "\n" }.joined()
+        return CommandOutput(text: table.text + notes, warning: warning)
     }
 
     private func volumeRows(

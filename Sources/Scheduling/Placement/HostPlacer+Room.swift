@@ -15,8 +15,8 @@ extension HostPlacer {
     }
 
     /// Returns why a host may not run the workload, or nil if it may.
-    func exclusionReason(of host: HostStatus, for spec: SchedulingSpec) -> HostPlacementReport
-        .ExclusionReason?
+    func exclusionReason(of host: HostStatus, for spec: SchedulingSpec)
+        -> HostPlacementReport.ExclusionReason?
     {
         if host.duty != .open, !spec.ignoresDuty, !spec.hasVolumesOnHomeHost(host) { return .duty(host.duty) }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {

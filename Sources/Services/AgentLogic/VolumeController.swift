@@ -323,8 +323,7 @@ package struct VolumeController {
     private static func abandonedRestoreJobs(
         in group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState
     )
-        -> [VolumeJob
-        .Kind]
+        -> [VolumeJob.Kind]
     {
         guard view.isAlive(group.home), let home = view.status(of: group.home) else { return [] }
         var restored: [String: UInt64] = [:]

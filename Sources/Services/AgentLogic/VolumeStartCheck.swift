@@ -69,8 +69,8 @@ package struct VolumeStartCheck {
 
     /// Assigns a lineage to a volume that has none: a new volume, one from an earlier release, or one whose record was lost.
     /// Returns a start blocker if the volume's data seems to be missing.
-    private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64) -> VolumeLineageRecord
-        .StartBlocker?
+    private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64)
+        -> VolumeLineageRecord.StartBlocker?
     {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = VolumeLineage(id: marker.id, point: marker.point)

@@ -245,9 +245,8 @@ extension World {
         case .sayWhenSeen(let link): after(.seconds(0)) { $0.hand(.portsSeen(link), to: index) }
         case .releaseDial(let dial): sidecars[index].heldDials.removeValue(forKey: dial)?(self)
         case .record(let record):
-            note(
-                index,
-                "record \(record.event) \(record.flow?.description ?? "-") \(record.reason?.name ?? "-")")
+            let flow: String = record.flow?.description ?? "-"
+            note(index, "record \(record.event) \(flow) \(record.reason?.name ?? "-")")
             sidecars[index].records.append(record)
         case .replicaUp(let replica):
             note(index, "replica up \(replica)")

@@ -239,10 +239,16 @@ extension Samples {
             $0.failures = ["r": "refused"]
         }
         try add("alert-status", statuses)
+        try addManagerRecordsAndHistory(settings[1], ledger)
+    }
+
+    private mutating func addManagerRecordsAndHistory(_ settings: AlertSettings, _ ledger: AlertLedger) throws
+    {
+        let given = given
         let manager = ManagerSigningKey(given.operatorKey, given.placement, given.trust, at: given.time)!
         let readers = [manager.seal.publicKey]
         try add(
-            "manager-record", [settings[1]],
+            "manager-record", [settings],
             write: {
                 ManagerAlertRecord.encodeSigned(
                     by: manager, on: "a", revision: 1, $0, ledger, for: readers, seed: filled(1))

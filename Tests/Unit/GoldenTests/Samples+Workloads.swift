@@ -125,6 +125,10 @@ extension Samples {
                 .hangUp(signal: 1),
                 .serve,
             ], write: { $0.encoded() }, read: InitCommand.init)
+        try addProgramMessages()
+    }
+
+    private mutating func addProgramMessages() throws {
         let orders = bareAndFull(ProgramExecRequest(words: [[1]])) {
             $0.environment = [[2]]
             $0.directory = [3]

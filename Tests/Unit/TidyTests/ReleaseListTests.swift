@@ -20,7 +20,7 @@ struct ReleaseListTests {
 
     @Test("a build with unreleased changes says so in its version, and follows the last listed release")
     func version() throws {
-        let source = try text(of: "Sources/Base/Primitives/Release.swift")
+        let source = try text(of: "Sources/Base/Primitives/MeshRelease.swift")
         let version = try #require(source.firstMatch(of: /let version = "(.*)"/)).1
         let sections = try text(of: "CHANGELOG.md").components(separatedBy: "\n## [").dropFirst()
         let unreleased = try #require(sections.first)

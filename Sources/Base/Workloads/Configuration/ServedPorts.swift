@@ -111,18 +111,24 @@ extension ConfigurationKey {
                 $1.network.lastPorts = $0.network.lastPorts
             },
             extend: {
-                // A flag replaces the file's setting for its port.
-                for port in $0.serves {
-                    $1.targets[port] = $0.targets[port]
-                    $1.network.lastPorts[port] = $0.network.lastPorts[port]
-                }
-                // Merge the HTTP ports, because a flag without a protocol must not turn off request inspection for a program that
-                // trusts the Mesh-Caller header.
-                $1.httpPorts.merge($0.httpPorts) { _, flag in flag }
-                $1.portsBalancedByConnection.subtract($0.httpPorts.keys)
-                $1.portsBalancedByConnection.formUnion($0.portsBalancedByConnection)
+                ConfigurationKey.mergePortOptions(from: $0, into: &$1)
                 plain.extend($0, &$1)
             })
+    }
+
+    private static func mergePortOptions(
+        from flags: WorkloadConfiguration, into file: inout WorkloadConfiguration
+    ) {
+        // A flag replaces the file's setting for its port.
+        for port in flags.serves {
+            file.targets[port] = flags.targets[port]
+            file.network.lastPorts[port] = flags.network.lastPorts[port]
+        }
+        // Merge the HTTP ports, because a flag without a protocol must not turn off request inspection for a program that
+        // trusts the Mesh-Caller header.
+        file.httpPorts.merge(flags.httpPorts) { _, flag in flag }
+        file.portsBalancedByConnection.subtract(flags.httpPorts.keys)
+        file.portsBalancedByConnection.formUnion(flags.portsBalancedByConnection)
     }
 
     /// Separates `8080/http,balance=connection` into the port and the option's value.

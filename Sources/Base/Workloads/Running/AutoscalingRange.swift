@@ -81,8 +81,8 @@ extension AutoscalingRange {
         return .each(UInt64(number.rounded()))
     }
 
-    private static func parseScalingDelay(_ text: String) throws(ConfigurationError) -> MonotonicTime
-        .Duration?
+    private static func parseScalingDelay(_ text: String) throws(ConfigurationError)
+        -> MonotonicTime.Duration?
     {
         if text.lowercased() == "never" { return nil }
         let duration = try ConfigurationGrammar.parseDuration(text)

@@ -19,19 +19,19 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case launcher(InstanceID)
     }
 
-    private let directory: RuntimeDirectory
-    private let sockets: NodeSockets
+    let directory: RuntimeDirectory
+    let sockets: NodeSockets
     private let watch: ProcessExitWatcher
-    private let eventLoop: any EventLoop
-    private let logger: Logger
-    private var table = TopicTable(ownUserID: geteuid())
+    let eventLoop: any EventLoop
+    let logger: Logger
+    private(set) var table = TopicTable(ownUserID: geteuid())
     private var socket: ServerSocket?
-    private var connections: [TopicTable.Client: ServerConnection] = [:]
+    private(set) var connections: [TopicTable.Client: ServerConnection] = [:]
     private var watched: [ProcessExitWatcher.Token: WatchedProcess] = [:]
     private var watchedClients: Set<TopicTable.Client> = []
-    private var directories: InstanceDirectoryTracker
+    private(set) var directories: InstanceDirectoryTracker
     private var memory: TombstoneFile
-    private var neighbours: Neighbours?
+    private(set) var neighbours: Neighbours?
     private var configurationProblem = ""
     private var askingForReload: [TopicTable.Client] = []
     private var waitingForReload: [TopicTable.Client] = []
@@ -41,7 +41,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var policyRetry: Scheduled<Void>?
     private lazy var notice = IssuerPolicyNotifier(path: directory.paths.issuerSocket, eventLoop: eventLoop)
     private var deadline: (time: MonotonicTime, timer: Scheduled<Void>)?
-    private var idleTimer: Scheduled<Void>?
+    var idleTimer: Scheduled<Void>?
 
     private init(
         _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessExitWatcher, logger: Logger,
@@ -457,50 +457,5 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         } catch {
             logger.error("\(error)")
         }
-    }
-
-    // MARK: Exiting
-
-    private func updateIdleTimer() {
-        let isIdle =
-            table.isIdle && connections.isEmpty && !directories.hasPendingRemovals
-            && neighbours?.isNeededByOtherHosts != true
-        if !isIdle {
-            idleTimer?.cancel()
-            idleTimer = nil
-        } else if idleTimer == nil {
-            idleTimer = eventLoop.assumeIsolated().scheduleTask(
-                in: .nanoseconds(Int64(Limits.nodeIdleDelay.nanoseconds))
-            ) {
-                self.idleTimer = nil
-                self.exitIfStillIdle()
-            }
-        }
-    }
-
-    private func exitIfStillIdle() {
-        let paths = directory.paths
-        let isRetired = directory.removeSocketsIfIdle(listeners: [
-            (paths.topicsSocket, sockets.topics), (paths.issuerSocket, sockets.issuer),
-        ])
-        guard isRetired else { return updateIdleTimer() }
-        unlink(paths.callsSocket)
-        logger.info("node \(getpid()) exiting: idle")
-        exit(0)
-    }
-
-    /// Exits if the node's lock or socket files were removed, because clients can't find this node and would start a second.
-    func exitIfFilesRemoved() {
-        guard !directory.hasAllFiles else { return }
-        stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)
-    }
-
-    func stop(_ reason: String, exitCode: Int32 = 0) {
-        let paths: MeshPaths = directory.paths
-        if directory.holdsLock {
-            for socket in [paths.topicsSocket, paths.issuerSocket, paths.callsSocket] { unlink(socket) }
-        }
-        logger.info("node \(getpid()) exiting: \(reason)")
-        exit(exitCode)
     }
 }

@@ -175,15 +175,7 @@ package struct ConfigurationCompiler {
                 return text
             }
             lines[key.name] = [value.line]
-            if let what = text.flatMap({
-                ShellSyntaxDetector.firstVariableReference(in: $0)
-                    ?? TextFileNormalizer.unusualCharacterDescription(in: $0)
-            }) {
-                notes.append(
-                    ConfigurationProblem(
-                        line: value.line, "\(key.name) contains \(what), which isn't expanded",
-                        fix: "use a literal value"))
-            }
+            if let text { noteUnexpandedSyntax(in: text, of: key, line: value.line) }
         case .health:
             recordingProblems { () throws(ConfigurationProblem) in
                 if key.name == "ready" {
@@ -225,6 +217,17 @@ package struct ConfigurationCompiler {
                 }
                 if entry != nil { lines[key.name, default: []].append(item.line) }
             }
+        }
+    }
+
+    private mutating func noteUnexpandedSyntax(in text: String, of key: ConfigurationKey, line: Int) {
+        if let what = ShellSyntaxDetector.firstVariableReference(in: text)
+            ?? TextFileNormalizer.unusualCharacterDescription(in: text)
+        {
+            notes.append(
+                ConfigurationProblem(
+                    line: line, "\(key.name) contains \(what), which isn't expanded",
+                    fix: "use a literal value"))
         }
     }
 

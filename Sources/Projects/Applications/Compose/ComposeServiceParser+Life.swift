@@ -84,8 +84,8 @@ extension ComposeServiceParser {
         configuration.health = check
     }
 
-    private func parseDuration(_ value: ComposeValue?, _ key: String) throws(FileNote) -> MonotonicTime
-        .Duration?
+    private func parseDuration(_ value: ComposeValue?, _ key: String) throws(FileNote)
+        -> MonotonicTime.Duration?
     {
         guard let value, !value.isNull else { return nil }
         let text = try value.requireString(key)

@@ -204,8 +204,8 @@ struct NetworkPolicies {
     }
 
     /// Builds the `egress` rules for `locations` and `ports`. Skips named ports, and destinations that an `egress` rule can't express.
-    private static func egressRules(_ locations: [String], _ ports: [PolicyPort]) -> [WorkloadConfiguration
-        .Egress]
+    private static func egressRules(_ locations: [String], _ ports: [PolicyPort])
+        -> [WorkloadConfiguration.Egress]
     {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
         return locations.flatMap { location in

@@ -36,8 +36,8 @@ package struct GatewayPortWaiter {
         return hosts.scope == .domain ? try waitForRemotePorts(of: spec) : nil
     }
 
-    private func waitForRemotePorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
-        .DeploymentOutcome?
+    private func waitForRemotePorts(of spec: WorkloadSpec) throws(CommandError)
+        -> DomainHosts.DeploymentOutcome?
     {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         let own = try hosts.placedWorkloads().host
@@ -79,8 +79,8 @@ package struct GatewayPortWaiter {
         return failure
     }
 
-    private func waitForLocalPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
-        .DeploymentOutcome?
+    private func waitForLocalPorts(of spec: WorkloadSpec) throws(CommandError)
+        -> DomainHosts.DeploymentOutcome?
     {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var refusedSince = begin

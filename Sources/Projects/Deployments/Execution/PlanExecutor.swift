@@ -162,17 +162,7 @@ package struct PlanExecutor {
             try hostsClient(for: scope).waitUntilInstancesExit(names)
             try GatewayPortWaiter(hosts: try hostsClient(for: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
-            if scope == .domain, let host = try hostsClient(for: scope).unresponsiveHosts(running: name).first
-            {
-                outcomes.addFailure(
-                    name,
-                    "may still run on \(host), which doesn't answer; it ends once that host is reachable",
-                    fix: "if that host is off, declare it off: mesh hosts drain \(host) --off")
-            } else if isRemark {
-                remarks.append("\(name): \(report.text)")
-            } else {
-                outcomes.add(name, report)
-            }
+            try confirmStopped(name, in: scope, report: report, isRemark: isRemark)
         case .endRuns(let runs, let timeout): try OneOffRuns.stop(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
         case .discardData(let data, nil): remarks += try data.discardLocalData(directories)
@@ -200,6 +190,21 @@ package struct PlanExecutor {
             }
         }
         return .done
+    }
+
+    private mutating func confirmStopped(
+        _ name: WorkloadName, in scope: OrderScope, report: OutcomeText, isRemark: Bool
+    ) throws {
+        if scope == .domain, let host = try hostsClient(for: scope).unresponsiveHosts(running: name).first {
+            outcomes.addFailure(
+                name,
+                "may still run on \(host), which doesn't answer; it ends once that host is reachable",
+                fix: "if that host is off, declare it off: mesh hosts drain \(host) --off")
+        } else if isRemark {
+            remarks.append("\(name): \(report.text)")
+        } else {
+            outcomes.add(name, report)
+        }
     }
 
     private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {

@@ -109,8 +109,7 @@ struct BindOrigins {
     private mutating func origin(
         of mount: Mount, in workload: AppliedWorkload, _ homes: inout VolumeHomeAssignments
     )
-        -> Mount
-        .Origin?
+        -> Mount.Origin?
     {
         let spec: WorkloadSpec = workload.spec
         let volume: String = spec.qualifiedName(ofVolume: mount.volume)

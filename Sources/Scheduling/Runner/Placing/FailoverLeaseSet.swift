@@ -131,8 +131,8 @@ extension PlacementContext {
         (facts.details.leases, facts.leased, isOutdated) = (statuses, Set(leases.needed.keys), true)
     }
 
-    private func leaseConditions(for name: WorkloadName, at now: MonotonicTime) -> FailoverLease
-        .HostConditions?
+    private func leaseConditions(for name: WorkloadName, at now: MonotonicTime)
+        -> FailoverLease.HostConditions?
     {
         guard let placement = works[name]?.placement, let record = leases.all[name]?.record else {
             return nil

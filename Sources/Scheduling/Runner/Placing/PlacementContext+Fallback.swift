@@ -57,8 +57,7 @@ extension PlacementContext {
 extension InstanceSupervisor {
     /// Returns the cause if an instance of this version has failed or is unhealthy, otherwise nil.
     fileprivate func failureCause(of name: WorkloadName, in scope: OrderScope, version: UInt64)
-        -> OrderProblemReport
-        .Cause?
+        -> OrderProblemReport.Cause?
     {
         for entry in instances(of: name)
         where entry.placement.scope == scope && entry.placement.version == version {

@@ -66,8 +66,8 @@ package struct HistoryReport {
         return ((try? DomainHosts(runner)?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
 
-    private func selectedEvents(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory
-        .Event]
+    private func selectedEvents(from all: [StoredHistory.Event], _ paths: MeshPaths) throws
+        -> [StoredHistory.Event]
     {
         var workloads = [String]()
         var hosts = [String]()

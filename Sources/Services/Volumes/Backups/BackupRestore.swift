@@ -46,10 +46,8 @@ package enum BackupRestore {
         let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.qualifiedName) }
         let foreign: [String] = group.map { self.unrelatedVolumes(outside: $0, in: groups) } ?? []
-        let volumes: [ManagedVolume] = backup.volumes.filter { !foreign.contains($0) }.map {
-            ManagedVolume($0, in: paths)
-        }
-        .filter {
+        let own: [String] = backup.volumes.filter { !foreign.contains($0) }
+        let volumes: [ManagedVolume] = own.map { ManagedVolume($0, in: paths) }.filter {
             $0.namespace == volume.namespace && (try? ConfigurationGrammar.parseVolumeName($0.name)) != nil
         }
         let others: [String] =

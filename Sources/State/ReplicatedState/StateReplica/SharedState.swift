@@ -17,7 +17,7 @@ package protocol SharedState: SendableMetatype {
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [StateReplica.Effect])
     mutating func endEventLoopTurn(at now: Now, effects: inout [StateReplica.Effect])
-    /// Removes and returns the jobs to run on other threads after a turn; see LargeWork.swift.
+    /// Removes and returns the jobs to run on other threads after a turn; see BackgroundWorkState.swift.
     mutating func takeBackgroundJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
 

@@ -1,4 +1,4 @@
-// Large changes are committed and merged by background jobs while clients are served; see LargeWork.swift.
+// Large changes are committed and merged by background jobs while clients are served; see BackgroundWorkState.swift.
 //
 // Theory of operation
 //

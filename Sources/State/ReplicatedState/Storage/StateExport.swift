@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The format is that of StateFrame.swift. A header of kind `export`, whose number and sequence are zero, is followed by the
+//   The format is that of StateFileFrame.swift. A header of kind `export`, whose number and sequence are zero, is followed by the
 //   snapshot's chunks, numbered from 0, and then by the later records, with consecutive sequence numbers. The end frame's
 //   sequence is the number of frames before it. A stream without an end frame is incomplete, and nothing may follow that frame.
 //

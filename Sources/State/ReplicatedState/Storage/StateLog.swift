@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Records are opaque. Each gets the next sequence number, starting at 1, and is written as a frame (StateFrame.swift) to the
+//   Records are opaque. Each gets the next sequence number, starting at 1, and is written as a frame (StateFileFrame.swift) to the
 //   open segment. The owner appends the records of one event loop turn and calls `flush`. One job writes and syncs them all, and
 //   records appended meanwhile go into the next job (group commit). Under `always`, the owner answers its clients once `durable`
 //   has reached their records.

@@ -1,6 +1,6 @@
 // State transfer, for a replica that lacks changes that the delta logs no longer hold.
 //
-// The replica asks a peer which key ranges differ (see StateRanges.swift), and then requests an export of those ranges, starting
+// The replica asks a peer which key ranges differ (see KeyRangeHashIndex.swift), and then requests an export of those ranges, starting
 // at an offset. The peer answers with a window of pieces. After a second without progress, the replica assumes a loss and repeats
 // the request. The imported state is merged in one step once it is complete.
 
