@@ -79,7 +79,7 @@ struct ManifestScalingRules {
         var range = AutoscalingRange()
         range.least = UInt64(try object.spec?["minReplicas"]?.requireNonNegativeInteger("minReplicas") ?? 1)
         range.most = UInt64(try object.spec?["maxReplicas"]?.requireNonNegativeInteger("maxReplicas") ?? 0)
-        guard (1...range.most).contains(range.least), range.most <= Limits.instancesMaximum else {
+        guard range.least >= 1, range.least <= range.most, range.most <= Limits.instancesMaximum else {
             throw (object.spec?["maxReplicas"] ?? object.value).errorAtLocation(
                 "invalid range of \(range.least) to \(range.most) instances",
                 fix: "set minReplicas to at least 1, and maxReplicas to at most \(Limits.instancesMaximum)")

@@ -69,6 +69,23 @@ import Workloads
             ])
     }
 
+    @Test(
+        "an autoscaler with an empty or missing range is refused",
+        arguments: ["", "maxReplicas: 0", "minReplicas: 0, maxReplicas: 3", "minReplicas: 4, maxReplicas: 3"])
+    func invalidRange(range: String) throws {
+        let scaler = """
+            apiVersion: autoscaling/v2
+            kind: HorizontalPodAutoscaler
+            metadata: {name: web}
+            spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, \(range)}
+            """
+        let plan = try ManifestFixture.plan(Self.deployment("web", Self.requests) + scaler)
+        let refusals = plan.findings.compactMap {
+            if case .refused(let what, _) = $0.fate { what } else { nil }
+        }
+        #expect(refusals.count == 1 && refusals.allSatisfy { $0.contains("invalid range") }, "\(refusals)")
+    }
+
     @Test("a v1 autoscaler sets the CPU target, which defaults to 80%")
     func first() throws {
         for (line, share) in [("targetCPUUtilizationPercentage: 50", 50), ("", 80)] as [(String, UInt64)] {
