@@ -94,10 +94,12 @@ package struct ImageName: Hashable, Sendable {
         repository.split(separator: "/").last.map(String.init) ?? repository
     }
 
-    /// Whether the registry is `localhost`, or begins with `[::1]` or `127.`. Such a registry counts as local and may use plain HTTP.
+    /// Whether the registry is `localhost` or a loopback address. Only such a registry may use plain HTTP.
     package var hasLocalRegistry: Bool {
-        registry.hasPrefix("localhost:") || registry == "localhost" || registry.hasPrefix("[::1]")
-            || registry.hasPrefix("127.")
+        let host: Substring = registry.prefix { $0 != ":" }
+        let parts: [Substring] = host.split(separator: ".", omittingEmptySubsequences: false)
+        return host == "localhost" || registry.hasPrefix("[::1]")
+            || parts.count == 4 && parts[0] == "127" && parts.allSatisfy { UInt8($0) != nil }
     }
 
     // MARK: Grammar

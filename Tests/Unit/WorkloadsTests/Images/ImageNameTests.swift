@@ -37,7 +37,10 @@ import Testing
         for text in ["localhost:5000/x", "localhost/x", "127.0.0.2:5000/x", "[::1]:5000/x"] {
             #expect(try ImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
-        for text in ["nginx", "localhost.example/x", "10.0.0.1:5000/x"] {
+        for text in [
+            "nginx", "localhost.example/x", "10.0.0.1:5000/x", "127.example.com/x",
+            "127.0.0.1.example.com:5000/x",
+        ] {
             #expect(try !ImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
     }
