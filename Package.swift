@@ -382,8 +382,8 @@ let testTargets: [Target] = [
     tests(
         "Process/NodeTests",
         [
-            "Identity", "Node", "NodeLogic", "NodeTestClient", "Primitives", "SidecarProtocol", "Workloads",
-            "mesh-node", logging, nioCore, nioPosix,
+            "Identity", "Node", "NodeLogic", "NodeTestClient", "Primitives", "SidecarProtocol", "SystemIO",
+            "Workloads", "mesh-node", logging, nioCore, nioPosix,
         ]),
     probe(
         "Process/NodeTestClient",

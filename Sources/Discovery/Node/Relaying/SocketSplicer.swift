@@ -237,7 +237,7 @@ private struct SplicerLoop {
                     direction.held -= count
                     moved += count
                     self.moved += count
-                    allowance -= Int64(count)
+                    if rate != nil { allowance -= Int64(count) }
                     isStuck = false
                 } else if count < 0, errno != EAGAIN {
                     return .broken
