@@ -49,7 +49,7 @@ enum EgressEntryChecks {
 
 /// Resolves a name on a separate thread, because getaddrinfo(3) has no timeout.
 ///
-/// The thread writes the addresses to a pipe, and shares no other state.
+/// The thread writes the addresses to a socket, and shares no other state.
 private struct BackgroundDNSLookup {
     private let reader: Int32
 
@@ -63,9 +63,8 @@ private struct BackgroundDNSLookup {
     }
 
     static func begin(_ host: String) -> BackgroundDNSLookup? {
-        var ends: [Int32] = [-1, -1]
-        guard pipe(&ends) == 0 else { return nil }
-        let work = Unmanaged.passRetained(LookupRequest(host: host, writer: ends[1]))
+        guard let (reader, writer) = Socket.pair(isBlocking: true) else { return nil }
+        let work = Unmanaged.passRetained(LookupRequest(host: host, writer: writer))
         var thread = pthread_t()
         let code = pthread_create(
             &thread, nil,
@@ -73,17 +72,20 @@ private struct BackgroundDNSLookup {
                 guard let argument else { return nil }
                 let work = Unmanaged<LookupRequest>.fromOpaque(argument).takeRetainedValue()
                 let numbers = BackgroundDNSLookup.addresses(of: work.host)
-                _ = numbers.withUnsafeBytes { write(work.writer, $0.baseAddress, $0.count) }
+                // The reader is closed after a timeout, which must not raise SIGPIPE.
+                _ = numbers.withUnsafeBytes {
+                    send(work.writer, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+                }
                 close(work.writer)
                 return nil
             }, work.toOpaque())
         guard code == 0 else {
             work.release()
-            for end in ends { close(end) }
+            for end in [reader, writer] { close(end) }
             return nil
         }
         pthread_detach(thread)
-        return BackgroundDNSLookup(reader: ends[0])
+        return BackgroundDNSLookup(reader: reader)
     }
 
     /// Returns the resolved addresses, or nil if the lookup doesn't finish by the deadline.
