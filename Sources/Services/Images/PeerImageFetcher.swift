@@ -118,7 +118,7 @@ package struct HostImageClient {
         launch = try HelperLauncherProcess(as: name, calling: [port], in: paths)
         do throws(CommandError) {
             try launch.waitUntilReady()
-            try launch.sendListener(ForwardedPortListener(port, listener: listener), calledBy: "mesh")
+            try launch.sendListener(ForwardedPortListener(port, listener: listener))
         } catch {
             shutDown()
             throw error

@@ -92,7 +92,7 @@ package final class HostAgentSocketProvider {
         return try HelperLauncherProcess(["--name", name, "--join"] + options + command, in: paths)
     }
 
-    private static func startAndWaitUntilReady(tries: Int = 3, _ start: () throws -> HelperLauncherProcess)
+    private static func startAndWaitUntilReady(_ start: () throws -> HelperLauncherProcess)
         throws
         -> HelperLauncherProcess
     {

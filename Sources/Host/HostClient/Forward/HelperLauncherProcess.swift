@@ -118,7 +118,7 @@ package struct HelperLauncherProcess {
     }
 
     /// Passes the launcher the listening socket for one of the ports that it was started with.
-    package func sendListener(_ port: ForwardedPortListener, calledBy _: String = "") throws(CommandError) {
+    package func sendListener(_ port: ForwardedPortListener) throws(CommandError) {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.spellingWithOptions ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {

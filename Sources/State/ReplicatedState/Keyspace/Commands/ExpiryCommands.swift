@@ -80,7 +80,7 @@ extension Keyspace {
         guard expiry != Item.never else { return reply.writeInteger(-1) }
         let time = absolute ? expiry : max(expiry - now, 0)
         if milliseconds { return reply.writeInteger(time) }
-        reply.writeInteger(absolute ? (time &+ 500) / 1000 : (time &+ 500) / 1000)
+        reply.writeInteger((time &+ 500) / 1000)
     }
 
     mutating func executePERSIST() {
