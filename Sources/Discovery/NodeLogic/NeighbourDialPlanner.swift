@@ -106,7 +106,8 @@ package struct NeighbourDialPlanner: Sendable {
         _ link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
-        // A guest uses a different duration than a host. A guest avoids a host because that host is full, and it may soon have room.
+        // A guest container excludes a host for a different duration than a host does. A guest excludes a host for being full,
+        // and that host may soon have room.
         few.temporarilyExclude(
             host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }

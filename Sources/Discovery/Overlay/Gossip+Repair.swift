@@ -11,7 +11,8 @@ extension Gossip {
         switch message {
         case .have(let ids): for id in ids { recordOfferedUpdate(id, position, at: now, effects: &effects) }
         case .want(let ids):
-            // Push future updates to a neighbour that has requested some, unless the limit on pushed neighbours is reached.
+            // This neighbour has requested updates, so push future ones to it, unless this node already pushes to the maximum
+            // number of neighbours.
             if peers[position]?.isPushedTo == false, pushedNeighbourCount < Limits.gossipPushesMaximum {
                 peers[position]?.isPushedTo = true
             }

@@ -27,7 +27,7 @@ struct DevicePlan {
                 )
             }
         }
-        // Compose files' devices arrive as volumes, so that hosts running earlier releases understand them.
+        // A compose file's devices are encoded as volumes, so that hosts running earlier releases understand them.
         for volume in settings.volumes {
             guard case .path(let path) = volume.source, HostDevice.isHardwareDevicePath(path) else {
                 continue

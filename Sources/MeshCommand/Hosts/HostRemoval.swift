@@ -33,10 +33,10 @@ struct HostRemoval {
             throw CommandError("unknown host \(name)", fix: "see mesh hosts")
         }
         self.managers = managers
-        // Also look the host up among the managers, because the node forgets a host once the policy revokes it, while its root
-        // may still need retiring.
+        // Also look the host up among the managers. The node forgets a host once the policy revokes it, but the host's root key
+        // may still have to be retired.
         var keyID = managers.roster.managers.first { $0.host == name.lowercased() }?.hostKeyID
-        // Fall back on the founding root, because nodes of the first release stored no list of hosts.
+        // Fall back on the domain's original root key, because nodes of the first release stored no list of hosts.
         if isForced, managers.roster.managers.isEmpty, WorkloadName.isDNSLabel(name.lowercased()) {
             keyID = managers.roster.founding.first?.signingKey.keyID
         }
@@ -78,14 +78,14 @@ struct HostRemoval {
     private var hasPolicyKey: Bool { (try? PolicyKey.loadInstalled(paths)) != nil }
     private var isRemovingManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
-    /// The managers that a takeover has to wait for, each with the remaining time. The removed host is excluded if this host has
-    /// a policy key with which to revoke it.
+    /// The managers that this host must wait for before taking over as manager, each with the remaining time. The host being
+    /// removed is excluded if this host has a policy key with which to revoke it.
     private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
         managers.takeoverDelays(treatingAsRevoked: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
-    /// Whether this host takes over without having been a standby. Guests then can't verify the takeover, because no signature
-    /// links this host's root to their tokens.
+    /// Whether this host takes over as manager without having been a standby. Guest containers then can't verify the takeover,
+    /// because no signature links this host's root key to the guests' tokens.
     var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
 
     private var mayTakeOver: Bool { managers.isStandby && isRemovingManager && managersToWaitFor.isEmpty }
@@ -116,14 +116,15 @@ struct HostRemoval {
 
     // MARK: Revoking keys and roots
 
-    /// The key ids of the roots to retire: the removed host's own, and those that the removed host admitted but that belong to no
+    /// The ids of the root keys to retire: the removed host's own roots, and the roots that it admitted but that belong to no
     /// remaining host. Empty unless this host is a manager.
     private var rootsToRetire: [[UInt8]] {
         guard managers.isManager else { return [] }
         let roster = managers.roster
         var roots = (roster.managers + roster.standbys).filter { $0.host == host.name }.map(\.subject)
         if managers.takeover != nil, !managers.files.hasRootKey {
-            // Include unclaimed founding roots, because the domain's first host was lost before it declared which root is its own.
+            // Include the domain's original root keys that no manager statement names, because the domain's first host was lost
+            // before it declared which root is its own.
             let named = roster.statements.map(\.subject)
             roots += roster.founding.map(\.signingKey.keyID).filter { !named.contains($0) }
         }
@@ -136,18 +137,19 @@ struct HostRemoval {
         return roots
     }
 
-    /// The removed host's roots that may have signed guest tokens. Unlike `rootsToRetire`, this is also valid before this host
-    /// has taken over.
+    /// The removed host's root keys that may have signed guest tokens. Unlike `rootsToRetire`, this list is also valid before
+    /// this host has taken over as manager.
     var managerRoots: [[UInt8]] {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
-        // Use the founding roots if the first host is the only manager, because no statement names its root then.
+        // Use the domain's original root keys if its first host is the only manager, because no manager statement names that
+        // host's root then.
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
         return (rootsToRetire + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : []))
             .filter(
                 roster.isRootActive)
     }
 
-    /// The number of additional IDs that the statement retiring the root can list as still valid.
+    /// How many more IDs fit in the list of still-valid keys and statements, in the manager statement that retires the root key.
     var keptIDCapacity: Int {
         // Reserve four entries, because a takeover adds up to four keys and statements.
         max(
@@ -204,8 +206,8 @@ struct HostRemoval {
         }
     }
 
-    /// Retires the removed host's roots. The revoked operator and policy keys stay certified, because hosts that haven't received
-    /// the next policy yet must still verify their current one.
+    /// Retires the removed host's root keys. The revoked operator and policy keys stay certified, because hosts that haven't
+    /// received the next policy yet must still verify their current policy.
     ///
     /// - Returns: notes for the operator.
     func retireRoots(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError) -> [String]

@@ -52,16 +52,16 @@ package struct OrderConflictResolver: Sendable {
 
     /// The orders from the store that failed verification, by key.
     private var refused: [String: [UInt8]] = [:]
-    /// The keys for which the store has an order with a revoked signature, and when to overwrite it next.
+    /// The store keys that hold a deployment order with a revoked signature, each with the time of its next overwrite.
     private var answersAt: [String: MonotonicTime] = [:]
-    /// The keys of the orders in effect here whose signing key was revoked, and when that was detected.
+    /// The store keys of this host's current deployment orders whose signing key was revoked, each with the time of detection.
     private var orphans: [String: MonotonicTime] = [:]
     private var judgedBy: OrderVerifier?
 
     /// The limit on the total size of retained rejected orders, needed because any host can write to the store.
     private static let refusedBytesMaximum = 16 << 20
-    /// The minimum interval between overwrites of a revoked order in the store. A host that hasn't learned of the revocation
-    /// writes the order back each time.
+    /// The minimum interval between overwrites of a revoked deployment order in the store. A host that hasn't learned of the
+    /// revocation restores the revoked order after each overwrite.
     package static let answerTimeout = MonotonicTime.Duration.seconds(5)
 
     package init() {}
@@ -87,8 +87,8 @@ package struct OrderConflictResolver: Sendable {
         let new = order.issuedAt
         // Break ties within one millisecond by comparing bytes, so that all hosts choose the same order.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
-        // If the times are equal and either order is redacted (an outline), both are the same order encrypted for different
-        // hosts. Accept the store's version.
+        // If two deployment orders have the same time and either is redacted (`isOutline`), they are one order, encrypted for
+        // different hosts. Accept the store's version.
         if old == new, order.spec?.isOutline == true || known.order.spec?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
@@ -105,8 +105,8 @@ package struct OrderConflictResolver: Sendable {
         }
     }
 
-    /// Verifies rejected orders again if the trust has changed, and overwrites revoked orders in the store. Call this about once
-    /// a second.
+    /// Verifies rejected deployment orders again if the trust bundle or the revocations have changed, and overwrites revoked
+    /// orders in the store. Call this about once a second.
     package mutating func reevaluateOrders(
         _ held: CurrentOrders, _ trust: OrderVerifier, at now: MonotonicTime
     )

@@ -60,8 +60,8 @@ extension HostPlacer {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // A workload bound to a home host starts only after each previous host has given up the slot, or is fenced off by
-                // the lease.
+                // A workload bound to a home host starts only after each previous host has given up the slot, or is fenced: that
+                // host's programs stop when its lease expires.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isFencedByLease(name, on: $0) }
@@ -73,7 +73,7 @@ extension HostPlacer {
         knowledge.doubts = []
     }
 
-    /// Returns whether another host's assignment may be ignored, because its programs stop when its lease expires.
+    /// Returns whether the workload's assignment on `host` may be ignored, because that host's programs stop when its lease expires.
     func isFencedByLease(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
@@ -87,9 +87,10 @@ extension HostPlacer {
 
     // MARK: Reservations
 
-    /// Whether this host should run a slot now. As coordinator, it may reserve another host instead.
+    /// Returns whether this host should run the slot now. If this host coordinates the workload's placement, it may reserve
+    /// another host for the slot instead.
     ///
-    /// - Parameter mayStart: whether the dependencies are satisfied. A reservation implies that they are.
+    /// - Parameter mayStart: whether the workload's dependencies are satisfied. A reservation implies that they are.
     private mutating func shouldAssignHere(
         _ slot: Slot, _ spec: SchedulingSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
@@ -181,9 +182,9 @@ extension HostPlacer {
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
-    /// Returns the epoch for a new local assignment, which also exceeds this host's epochs from before a restart. A host that has
-    /// received no heartbeats can't know whether another took the slot over. It uses its start time as the epoch, so that it
-    /// loses any conflict with such a host, or with an isolated host that started earlier.
+    /// Returns the epoch for a new assignment to this host. The epoch also exceeds this host's epochs from before a restart. A
+    /// host that has received no heartbeats can't know whether another host took the slot over, so it uses its start time as the
+    /// epoch. That makes it lose any conflict with a host that took over, or with an isolated host that started earlier.
     private func localAssignmentEpoch(of slot: Slot) -> UInt64 {
         max(
             nextAssignmentEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),

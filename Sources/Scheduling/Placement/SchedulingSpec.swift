@@ -39,7 +39,7 @@ package struct SchedulingSpec: Hashable, Sendable {
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
-    /// Whether the workload has a single instance whose replacement may become ready before it stops.
+    /// Whether the workload has a single instance, and a replacement may become ready before that instance stops.
     var mayOverlap: Bool { count == 1 && mayMove }
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }

@@ -161,8 +161,8 @@ package enum VolumeChecks {
         if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
         let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
             \.record)
-        // A copy is stale after five copy intervals. The interval grows with `pause:`, because a service runs ten times its pause
-        // between snapshots.
+        // A copy is stale after five copy intervals. The interval grows with the `pause:` setting, because between snapshots a
+        // service runs ten times as long as it pauses.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
         let oldest: Int = WallTime.currentSeconds() - 5 * Int(max(60, pause * 11))
         if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {
@@ -197,8 +197,8 @@ package enum VolumeChecks {
             "\(group.title): backed up \(ageText(state.time)), restore tested \(ageText(state.trialTime))"
             + (RestoreCheck.checks(for: group, paths).isEmpty
                 ? ", startup not tested" : ", startup tested \(ageText(state.startTime))")
-        // Check for a missing repository now, because the next backup may be a day away. Check this first, because a backup whose
-        // disk vanished midway has recorded a misleading cause.
+        // Check for a missing repository now, because the next backup may be a day away. This check comes first, because a backup
+        // whose disk vanished midway has recorded a misleading error.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageServerWorkload.localHostName(paths),
             FileStatus(settings.repository + "/config") == nil,

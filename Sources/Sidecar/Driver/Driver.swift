@@ -160,7 +160,7 @@ final class Driver {
         case .frame(_, .reset): isReset = true
         default: break
         }
-        // The latency of closing revoked flows is measured from when the deadline was due, or from now for other inputs.
+        // The latency of closing revoked flows is measured from `since`: the due time for a deadline input, and now for other inputs.
         var since = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
         cuts.beginEvent(at: since, isPeerReset: isReset)

@@ -447,11 +447,11 @@ final class StateEventLoop: @unchecked Sendable {
 }
 
 extension Limits {
-    /// A client's requests are paused while its unread replies exceed this many bytes, and all clients' together exceed `memory`
-    /// divided by `stateOutputPart`.
+    /// A client's requests are paused while two limits are both exceeded: this many bytes for the client's own unread replies,
+    /// and `memory` divided by `stateOutputPart` for the unread replies of all clients.
     static let stateOutputPause = 1 << 20
     static let stateOutputPart = 4
-    /// The maximum size of a chunk in an `ChunkedByteQueue`, unless a single reply is larger.
+    /// The maximum size of a chunk in a `ChunkedByteQueue`, unless a single reply is larger.
     static let stateOutputPiece = 1 << 20
     /// How often the state loop checks for clients that aren't reading their replies.
     static let stateStallLook = MonotonicTime.Duration.seconds(1)

@@ -8,7 +8,7 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     /// A certificate has expired.
     case expiry = 2
     case revocation = 3
-    /// The lease expired before the peer reported a matching policy version.
+    /// The flow's lease (its time-limited permission) expired before the peer reported a matching policy version.
     case lease = 4
     /// The workload that serves the port refused the connection.
     case workloadRefused = 5

@@ -58,7 +58,7 @@ package final class Session {
     var own: Credential?
     var nextSend: CipherState?
     var rekey = RekeyState.idle
-    /// The new receiving key that takes effect with the next record, after a rekey has completed in the current one.
+    /// The new receiving key, if the current encrypted record completed a rekey. The key takes effect with the next record.
     var nextReceive: CipherState?
     var rekeyRecordsMaximum = Limits.rekeyRecordsMaximum
     var rekeyBlocksMaximum = Limits.rekeyBlocksMaximum

@@ -38,7 +38,7 @@ package enum SessionError: Error, Equatable, Sendable {
     case silence
     /// A message from a node can't be decoded.
     case malformedMessage(CBORError)
-    /// A node has exceeded the rate limit on records.
+    /// A node has exceeded the rate limit on a session's encrypted records.
     case tooManyRecords
     /// A session between nodes has reached its maximum age, and must be replaced.
     case over

@@ -13,14 +13,14 @@ package struct ManagerStatement: Hashable, Sendable {
         case standby = 2
         /// The host takes over as manager. This statement is signed by the host's own root.
         case takeover = 3
-        /// The root is removed. It still certifies the keys in `kept`, and nothing else.
+        /// The root certificate is removed, but the keys in `kept` stay valid. The root certifies nothing else.
         case removal = 4
     }
 
     package let kind: Kind
     /// The root that the statement is about.
     package let root: Certificate
-    /// The name of the root's host, and the key id of that host's issuer.
+    /// The name of the host that `root` belongs to, and the key id of that host's issuer (its certificate authority).
     package let host: String
     package let hostKeyID: [UInt8]
     /// In a removal: the ids of the keys and of the statements that stay valid.

@@ -21,8 +21,8 @@ extension WorkloadConfiguration.Egress {
         }
         let destination = try WorkloadConfiguration.Egress.parseDestination(name, in: text)
         self.init(destination, ports ?? .allPorts)
-        // Reject an unreachable host only if the entry has several ports. Earlier releases accepted single-port entries, so those
-        // get only a warning (`egressWarnings`) and their workloads still launch.
+        // Reject an unreachable host only if the entry has several ports. Earlier releases accepted an unreachable host with a
+        // single port, so such an entry gets only a warning (`egressWarnings`) and its workload still launches.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.unreachableError(to: host, in: text)
         {
@@ -92,7 +92,7 @@ extension WorkloadConfiguration.Egress {
         return .addresses(.network(network))
     }
 
-    /// The networks that an `egress` network can never allow: the host's own, link-local, mesh and reserved addresses.
+    /// The address ranges that a network in `egress` can never allow: the host's own, link-local, mesh and reserved addresses.
     private static let closed = [
         (0x0000_0000, 8), (0x7F00_0000, 8), (0xA9FE_0000, 16), (0xC612_0000, 15), (0xE000_0000, 3),
     ].map { IPNetwork(IPAddress(v4: $0), $1) }

@@ -1,4 +1,4 @@
-// An entry of `publish`: a host port that is forwarded to the workload, or through it to a callee.
+// An entry of `publish`: a host port that is forwarded to the workload, or through the workload to another one (the callee).
 
 import Identity
 import Primitives
@@ -109,7 +109,7 @@ extension PortPublication {
         }
     }
 
-    /// Removes and returns the workload name between the two ports, if there is one.
+    /// Removes the workload name from text that ends in `PORT:WORKLOAD:PORT`, and returns the name. Returns nil if there is none.
     private static func extractCallee(
         from place: inout String, _ namespace: String
     ) throws(ConfigurationError) -> WorkloadName? {

@@ -38,7 +38,7 @@ package struct Mount: Hashable, Sendable {
         /// The host's name; empty until the workload has a home host.
         package var host: String
         package var path: String
-        /// Whether the data starts out in mesh's own directory if that host lacks the path.
+        /// Whether the data starts out in mesh's own directory if the origin host lacks the path.
         package var isOptional = false
 
         package init(host: String, path: String) {
@@ -60,7 +60,7 @@ package struct Mount: Hashable, Sendable {
     package var subpath = ""
     /// The host directory from which the data is initially taken; nil if there is none.
     package var origin: Origin?
-    /// The archive of a mount with the role `project`, in a deployment order for the domain.
+    /// The archive of the mounted directory, if the role is `project` and the mount is part of a domain-wide deployment order.
     package var files: ArchivedProjectDirectory?
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
@@ -198,7 +198,8 @@ extension WorkloadSpec {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
-    /// Copies the mount roles of `later` into a spec that predates roles. The older spec can then find data that has been moved since.
+    /// Copies the mount roles from `later` into this spec, if this spec predates mount roles. This spec can then find data that
+    /// has since been moved.
     package mutating func inheritMountRoles(from later: WorkloadSpec) {
         guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in

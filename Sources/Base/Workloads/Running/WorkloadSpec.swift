@@ -54,10 +54,11 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// and so reject the workload.
     package var paths: [String] = []
     package var hasHTTPPorts: Bool = false
-    /// The impossible required path that encodes `hasHTTPPorts`. Hosts of earlier releases decline the workload because they lack
-    /// this path, and report its text as the reason.
+    /// A path that can't exist, listed as a required path to encode `hasHTTPPorts`. Hosts of earlier releases decline the
+    /// workload because they lack this path, and report the path's text as the reason.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
-    /// See `WorkloadConfiguration.needsExtendedHTTPSyntax`. Like `hasHTTPPorts`, it is encoded as an impossible required path.
+    /// See `WorkloadConfiguration.needsExtendedHTTPSyntax`. Like `hasHTTPPorts`, this flag is encoded as a required path that
+    /// can't exist.
     package var needsWideSyntax: Bool = false
     package static let wideSyntaxPath: String =
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
@@ -120,7 +121,7 @@ extension WorkloadSpec {
         static let stopTimeout: UInt64 = 10
         static let preparation: UInt64 = 11
         static let keepsLog: UInt64 = 12
-        /// Runners ignore unknown even keys from 64 on.
+        /// Runners ignore an unknown key if it is even and at least 64.
         static let health: UInt64 = 64
         static let needs: UInt64 = 66
         static let networks: UInt64 = 238

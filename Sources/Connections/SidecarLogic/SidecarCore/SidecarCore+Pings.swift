@@ -26,7 +26,7 @@ extension SidecarCore {
         }
     }
 
-    /// Discovers the callee and probes its sessions, so that later echo requests reflect its state.
+    /// Discovers the pinged workload and probes the sessions to it, so that later echo requests reflect that workload's state.
     mutating func handlePing(_ address: IPAddress) {
         guard !isStopping, let number = addresses?.ipv4Address(for: address),
             let name = addresses?.workload(at: number),

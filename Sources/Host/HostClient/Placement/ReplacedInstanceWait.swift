@@ -19,7 +19,7 @@ struct ReplacedInstanceWait {
         case timedOut(hosts: [String])
     }
 
-    /// The time allowed in addition to the stop timeout, for the successor's trial, the handover and the status updates.
+    /// The time added to the stop timeout, to allow for the new instance's trial period, the handover and the status updates.
     static let marginMilliseconds: Int = 30_000
 
     private let begin: Int

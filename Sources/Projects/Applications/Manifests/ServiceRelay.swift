@@ -1,5 +1,5 @@
-// A workload that forwards a Service's connections to the program's own ports. Used if another Service maps the same port to a
-// different target.
+// A workload that forwards the connections of a Kubernetes Service to the program's own ports. The relay is used if another
+// Service maps the same port to a different target.
 
 import Identity
 import Workloads

@@ -18,7 +18,7 @@ package struct AlertIncident: Hashable, Sendable {
     package let trouble: AlertCondition
     package let since: WallTime
     package var end: WallTime?
-    /// If the incident is about a lost host and was opened without a majority of hosts, the start time of that host's runner.
+    /// The start time of the lost host's runner, if the incident is about a lost host and was opened without a majority of hosts.
     /// Otherwise nil.
     package var suspectedRunnerStart: UInt64?
     /// The number of messages delivered, by receiver ID: 1 after the opening message, 2 after the closing one.
@@ -72,7 +72,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     /// The open incidents, and closed ones that still have messages to send, oldest first.
     package private(set) var incidents: [AlertIncident] = []
-    /// The highest number of each manager's incidents that this copy has seen.
+    /// For each manager, the highest incident number that this copy of the ledger has seen.
     private var seen: [String: UInt64] = [:]
     /// The manager responsible for sending to each receiver, by receiver ID. The key `reviewDuty` is for opening and closing incidents.
     private var duties: [String: AlertTaskOwner] = [:]
@@ -113,8 +113,8 @@ package struct AlertLedger: Hashable, Sendable {
 
     // MARK: Incidents
 
-    /// Updates the duties and the incidents. If this host is the first live manager by name, it takes over the duties of lost
-    /// managers. If this host has the review duty, it opens and closes incidents.
+    /// Reassigns the managers' duties, and updates the incidents. If this host is the first live manager by name, it takes over
+    /// the duties of lost managers. If this host holds `reviewDuty`, it opens and closes incidents.
     package mutating func updateIncidents(
         _ view: DomainHealthSnapshot, for receivers: [AlertReceiver], at now: WallTime
     ) {

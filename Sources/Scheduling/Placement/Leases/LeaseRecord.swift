@@ -16,7 +16,7 @@ package struct LeaseTerm: Hashable, Sendable {
 
     package static let none = LeaseTerm(epoch: 0, holder: "")
 
-    /// Returns whether `other` is this term or may succeed it.
+    /// Returns whether `other` is this lease term, or is allowed to follow it.
     package func isSameOrSucceeded(by other: LeaseTerm) -> Bool {
         holder.isEmpty || other.epoch > epoch || other == self
     }
@@ -26,7 +26,7 @@ package struct LeaseTerm: Hashable, Sendable {
 package struct LeaseVoters: Hashable, Sendable {
     /// The names of the voting hosts, sorted.
     package var hosts: [String]
-    /// The last term that these voters have confirmed. Its holder has the newest data.
+    /// The last lease term that these voters have confirmed. The host that holds that term has the newest data.
     package var term = LeaseTerm.none
     /// A number that increases with each change of the voters.
     package var version: UInt64 = 0

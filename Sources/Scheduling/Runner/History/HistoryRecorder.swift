@@ -167,7 +167,7 @@ final class HistoryRecorder {
         let given = PlacementOrder(accepted: bytes)
         var key = given?.key ?? ""
         if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.storeKey(ofHost: "") }
-        // A domain order may replace a local order.
+        // A domain-wide deployment order may replace one that is local to this host.
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
         let author = OrderAuthor(at: client)
         do {

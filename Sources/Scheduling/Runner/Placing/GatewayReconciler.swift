@@ -12,7 +12,7 @@ import Workloads
 
 final class GatewayReconciler {
     private let instances: LauncherFileLocator
-    /// Whether orders have changed since the gateway's order was written.
+    /// Whether any deployment order has changed since the gateway's own deployment order was written.
     private var isOutdated = true
     /// Stopped or removed workloads whose local instances are still closing their connections.
     private var ending: Set<WorkloadName> = []
@@ -28,8 +28,8 @@ final class GatewayReconciler {
 
     func invalidate() { isOutdated = true }
 
-    /// Updates the gateway's deployment order. Must run before the changed orders are consumed, because it reads `changed` to
-    /// detect changes.
+    /// Updates the gateway's deployment order. This method detects changes by reading `PlacementContext.changed`, so it must run
+    /// before those changes are consumed.
     func reconcile(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
         at now: MonotonicTime

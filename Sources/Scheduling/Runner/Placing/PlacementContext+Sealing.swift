@@ -54,8 +54,8 @@ extension PlacementContext {
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
         guard mayReadOrders(of: name) else { return bytes }
-        // If this host already has the complete order, use that instead of the redacted one. Any host can strip an order's
-        // encrypted part.
+        // If this host already has the complete deployment order, use it instead of the redacted one, because any host can strip
+        // an order's encrypted part.
         let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.encodedOrder).first
         {
             let known = PlacementOrder(accepted: $0)
@@ -82,8 +82,8 @@ extension PlacementContext {
         }
     }
 
-    /// Adds refusals on behalf of a host of an earlier release, which doesn't report the orders that it can't
-    /// read.
+    /// Returns `status` with a refusal for each workload whose deployment order that host can't read. A host of an earlier
+    /// release doesn't report such orders itself.
     func addingRefusalsForUnreadableOrders(_ status: HostStatus) -> HostStatus {
         var status = status
         for work in works.values where facts.earlier.isUnableToReadOrders(status.host, of: work.workload) {
@@ -169,6 +169,7 @@ extension MultiRecipientEncryptor {
 }
 
 extension Limits {
-    /// How long a newly synced host withholds its host list from `mesh` while it waits for orders to be encrypted for it.
+    /// How long a newly synced host withholds its host list from the `mesh` command, while waiting for other hosts to encrypt
+    /// deployment orders for it.
     static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

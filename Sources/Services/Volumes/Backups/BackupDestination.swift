@@ -40,7 +40,7 @@ struct BackupDestination {
     /// Whether the repository's id has been recorded, which happens only after it was opened and, if necessary, repaired.
     var wasOpened: Bool { backedUpVolumeRecords.contains(where: \.backups.hasRepositoryID) }
 
-    /// The seconds for which this host waits for the home hosts of other services to create the repository first.
+    /// How many seconds this host waits before creating the repository, so that other services' home hosts can create it first.
     var creationDelaySeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }

@@ -1,4 +1,5 @@
-// The last snapshot that a copy's host has acknowledged. A former home host uses it to find the volumes that have no later writes.
+// The last snapshot acknowledged by a host that stores a copy of the volumes. A former home host uses this snapshot to find the
+// volumes that haven't been written to since.
 
 import Identity
 import Placement
@@ -13,8 +14,8 @@ struct SentSnapshot {
         "\(directory)/sent-\(host)"
     }
 
-    /// Saves this snapshot's digest and lineages. Errors are ignored, because a lost or outdated file only causes more volumes to
-    /// be set aside.
+    /// Saves this snapshot's digest and its volumes' lineages. Errors are ignored, because a lost or outdated file only causes
+    /// more volumes to be set aside (kept under another name).
     func store(for host: String, in store: SnapshotStore) {
         try? FileBytes.replace(
             SentSnapshot.filePath(for: host, in: store.directory),

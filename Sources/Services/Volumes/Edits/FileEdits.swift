@@ -9,7 +9,7 @@ struct FileEdits: Equatable {
         let before: FileState?
         /// The file's state after the edit, or nil if the file was removed.
         let after: FileState?
-        /// Whether the file's state at the time the data moved away from the directory is known.
+        /// Whether `before` is known: the state that the file had when the data moved away from the user's directory.
         var isKnown: Bool = true
         var content: [UInt8] = []
     }

@@ -9,8 +9,9 @@ struct HTTP2PingForwarder {
     var heardAt: MonotonicTime?
     private var waiting: [HTTP2PingData] = []
 
-    /// How long after the program's last data a ping is acknowledged without pinging the servers. gRPC clients ping after each
-    /// burst of data to estimate bandwidth. A server that has sent nothing would close the connection if it got all those pings.
+    /// For this long after the program last sent data, pings are acknowledged without pinging the servers. gRPC clients ping
+    /// after each burst of data to estimate bandwidth. A server that has sent nothing would close the connection if it got all
+    /// those pings.
     private static let freshness: MonotonicTime.Duration = .milliseconds(500)
     private static let waitingMaximum: Int = 64
 

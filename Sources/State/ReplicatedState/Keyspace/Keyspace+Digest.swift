@@ -18,7 +18,7 @@ extension Keyspace {
                 total.add(own)
             }
         }
-        // Catalog entries are hashed as keys, which is how release 0.1.0 sees them.
+        // Hash the catalog's entries (users and functions) as ordinary keys, because release 0.1.0 sees them as keys.
         for (key, value) in catalog.entries {
             var own = OrderIndependentDigest()
             own.add([ByteString(String(UserAndFunctionCatalog.database)), ByteString(Array(key.bytes[2...]))])

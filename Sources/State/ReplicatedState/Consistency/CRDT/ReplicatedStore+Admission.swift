@@ -30,8 +30,8 @@ extension ReplicatedStore {
         try registerReplicas(digest)
     }
 
-    /// Returns the highest epoch of this replica for which the digest lists changes that are unknown here. Only the current and
-    /// later epochs count. Returns nil if there is none, or if the digest's sender has this replica's name.
+    /// Returns this replica's highest epoch for which the digest lists changes that this store doesn't know. Only the current and
+    /// later epochs count. Returns nil if there is no such epoch, or if the digest's sender has this replica's name.
     func highestConflictingEpoch(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
@@ -65,13 +65,14 @@ extension ReplicatedStore {
         return isLive(replicaAt: position)
     }
 
-    /// Returns whether the version vector implies all of a sealed replica's changes, even if it doesn't list them.
+    /// Returns whether `version` implies all changes of a sealed replica (one whose last change is agreed), even if `version`
+    /// doesn't list those changes.
     func areSealedChangesCovered(of replica: ReplicaID, by version: VersionVector) -> Bool {
         guard let position = replicas.position(of: replica), case .sealed(let by, _, _) = standings[position]
         else {
             return false
         }
-        // Version vectors omit a sealing replica that has been retired, because all live replicas have seen its changes.
+        // If the replica that wrote the seal is retired, all live replicas have seen its changes, so version vectors omit it.
         return standings[by.replica].isRetired || version.covers(replicas.globalDot(by))
     }
 
@@ -111,8 +112,7 @@ extension ReplicatedStore {
             guard let position = registerReplica(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
             guard isNew || position != 0 && standings[position].wasForgottenEarlier else { continue }
-            // Determine whether this store had seen all of the replica's changes and then forgotten it, rather than never having
-            // seen it.
+            // `wasSeen` distinguishes a replica that this store forgot after seeing all its changes from one that this store never saw.
             var wasSeen: Bool = isOld || !isNew
             var counter: UInt64 = head.seen[index]
             var time = HybridTimestamp(raw: 0)
@@ -169,7 +169,8 @@ extension ReplicatedStore {
         return theirs
     }
 
-    /// Adopts the sender's knowledge of departed replicas and of each replica's causal context. Called after the contents are merged.
+    /// Adopts what the sender of an imported state knows about departed replicas, and about each replica's causal context. Called
+    /// after the state's contents are merged.
     mutating func adoptReplicaStatuses(_ head: StateStreamDecoder.Header, _ positions: [Int]) {
         for (index, position) in positions.enumerated() where head.standings[index] != .free && position != 0
         {
@@ -205,7 +206,7 @@ extension ReplicatedStore {
 }
 
 extension StateStreamDecoder.Header {
-    /// Returns whether the sender has retired this epoch of the replica, or a later one, and has dropped its id.
+    /// Returns whether the sender has forgotten this epoch of the replica or a later one: retired the epoch, and dropped its id.
     func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }

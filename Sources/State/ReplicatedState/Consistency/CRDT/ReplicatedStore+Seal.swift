@@ -31,8 +31,8 @@ import Primitives
 enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
-    /// The replica's last change was agreed (sealed) by the change `by`, at `time`. `at` is the replica's last counter, unless
-    /// the seal was reopened (ReplicatedStore+Reopen.swift).
+    /// The change `by`, written at `time`, has sealed the replica: it records the replica's agreed last change. `at` is the
+    /// replica's last counter, unless the seal was reopened (ReplicatedStore+Reopen.swift).
     case sealed(by: LocalDot, at: UInt64, time: HybridTimestamp)
     case retired(time: HybridTimestamp)
     /// The replica index is unused.
@@ -48,7 +48,7 @@ struct DepartedReplica: Hashable, Sendable {
     var isRemoved: Bool
 }
 
-/// The statement, made by the change `by`, that a replica's changes end with `counter`.
+/// A statement that the last change of `replica` has the number `counter`. `by` identifies the change that made the statement.
 struct ReplicaSeal: Hashable, Sendable {
     var replica: ReplicaID
     var counter: UInt64
@@ -83,17 +83,18 @@ extension ReplicatedStore {
         }
     }
 
-    /// Marks a replica as left. From now on, digests report the replica's counter, and peers rely on that value.
+    /// Marks a replica as having left. From now on, digests report the replica's counter, and peers rely on that value.
     ///
-    /// The buffered deltas of all departed replicas are dropped. They could raise such a counter later, although a power failure
-    /// may have erased them everywhere else. Any replica that has them sends them again.
+    /// The buffered deltas of all departed replicas are dropped. Those deltas could later raise a reported counter, although a
+    /// power failure may have erased them everywhere else. Any replica that has the deltas sends them again.
     mutating func markReplicaAsLeft(at index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive(replicaAt: $0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
-    /// The replicas that have left but aren't sealed yet, for a digest. Their changes are now accepted only through other replicas.
+    /// The replicas that have left but aren't sealed yet, as a digest lists them. A departed replica's changes are accepted only
+    /// through other replicas.
     var departedReplicas: [DepartedReplica] {
         var closed: [DepartedReplica] = []
         for index in standings.indices where standings[index] == .left {
@@ -115,7 +116,7 @@ extension ReplicatedStore {
         return seals.sorted { $0.replica < $1.replica }
     }
 
-    /// Records which replicas a live peer considers to have left, and its counters for them.
+    /// Records which replicas have left according to a live peer, and the peer's change counter for each of those replicas.
     mutating func recordPeerDepartures(
         _ closed: [DepartedReplica], version: VersionVector, reportedBy replica: ReplicaID
     ) {
@@ -133,7 +134,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Seals the departed replicas whose last counter all live replicas agree on, if this replica has the lowest id among them.
+    /// Seals each departed replica whose last counter all live replicas agree on. Only the live replica with the lowest id does so.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
     package mutating func sealDepartedReplicas(at now: Now) -> Delta? {
@@ -153,7 +154,7 @@ extension ReplicatedStore {
         return commitSeals(dots.sorted(), at: now)
     }
 
-    /// Whether the replica's seal was seen before the local change `counter`.
+    /// Returns whether this store saw the seal of `replica` before writing its own change number `counter`.
     func isSealed(_ replica: ReplicaID, beforeLocalCounter counter: UInt64) -> Bool {
         guard let position = replicas.position(of: replica) else { return false }
         switch standings[position] {
@@ -216,8 +217,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Retires the replicas that were sealed by a retired replica. Version vectors omit retired replicas, so no digest would ever
-    /// show that a peer has seen those seals.
+    /// Retires each replica whose seal was written by a replica that is now retired. Version vectors omit retired replicas, so no
+    /// digest would ever show that a peer has seen such a seal.
     private mutating func retireReplicasSealedByRetired() {
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
@@ -243,8 +244,9 @@ extension ReplicatedStore {
         }
     }
 
-    /// Marks a replica as retired without raising any causal contexts, as when another store reports the retirement. A live
-    /// replica whose disk has lost data may lack some of the retired replica's changes. Its first delta then states its context.
+    /// Marks a replica as retired, as when another store reports the retirement. No causal context is raised: a live replica
+    /// whose disk has lost data may lack some of the retired replica's changes. That live replica then states its context in its
+    /// first delta.
     mutating func markReplicaAsRetired(at index: Int, sealTime time: HybridTimestamp) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
@@ -274,8 +276,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns whether an earlier epoch of the replica isn't retired yet. Forgetting this epoch would make the earlier one count
-    /// as forgotten too.
+    /// Returns whether the replica at `index` has an earlier epoch that isn't retired yet. Forgetting the epoch at `index` would
+    /// make the earlier epoch count as forgotten too.
     private func hasUnretiredEarlierEpoch(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
