@@ -32,7 +32,7 @@ struct Forward: ParsableCommand {
         help: ArgumentHelp("Connect as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
     var identity: String?
 
-    /// For each port, the address and port to display (those that ssh forwards to it), separated by a space.
+    /// Each entry is the address and port number to display for one port, separated by a space. ssh forwards that endpoint to the port.
     @Option(help: .private) var shown: [String] = []
 
     @OptionGroup var options: ReportOptions
