@@ -21,7 +21,7 @@ enum RemoteHostQueries {
     nonisolated(unsafe) private static var directories = MeshDirectories()
     nonisolated(unsafe) private static var knownProjects: [KnownProject]??
 
-    /// If `MESH_HOST` is set, makes the compose readers identify their project among the projects of that machine.
+    /// If `MESH_HOST` is set, makes the compose file readers look up the current project among the projects on that remote machine.
     static func useRemoteProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
         guard let host = try SSHHost.fromEnvironment() else { return }
         if given.arguments != directories.arguments { (directories, knownProjects) = (given, nil) }

@@ -39,20 +39,20 @@ package struct HostPlacer: Sendable {
         package var isNewcomer = false
         /// For each workload that this host can't run regardless of capacity, the reason.
         package var obstacles: [WorkloadName: String] = [:]
-        /// Dependencies satisfied by workloads that this placer doesn't manage.
+        /// The start dependencies that are satisfied by workloads outside this placer's control.
         package var metNeeds: Set<StartDependency> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
         /// Workloads whose local instances write to named or anonymous volumes. Updates and resource pressure don't move them to
         /// other hosts.
         package var volumeWriters: Set<WorkloadName> = []
-        /// Workloads whose current order asks for a restart on the same host.
+        /// Workloads whose current deployment order asks for a restart on the same host.
         package var restartsInPlace: Set<WorkloadName> = []
         /// Workloads that mount a local project directory. Their first instance prefers this host, where
         /// edits are visible immediately.
         package var withLiveFiles: Set<WorkloadName> = []
         package var setbacks: [OrderProblemReport] = []
-        /// Workloads that a lease keeps from running twice.
+        /// Workloads that are protected by a lease against running twice.
         package var leased: Set<WorkloadName> = []
         package var earlier = HostsNeedingPlainTextOrders()
 
@@ -120,7 +120,7 @@ package struct HostPlacer: Sendable {
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
     /// For each slot with volumes, the last version that failed here and moved to another host.
     var abandonedVersions: [Slot: UInt64] = [:]
-    /// The epochs of this host's assignments from before its restart.
+    /// The epoch of each slot assignment that this host had before it restarted.
     var previousEpochs: [Slot: UInt64] = [:]
     /// Versions that have failed on some host and succeeded on none.
     var failedVersions: [WorkloadName: UInt64] = [:]
@@ -205,16 +205,16 @@ package struct HostPlacer: Sendable {
         knowledge.removeHost(host, ifStartedBy: time)
     }
 
-    /// Advances this host's start time past `time`. After removing a host, other hosts ignore its statuses with a start time up
-    /// to `time`.
+    /// Advances this host's start time past `time`. Hosts that have removed this host ignore its statuses unless their start time
+    /// is later than `time`.
     package mutating func advanceOwnStartTime(after time: UInt64) {
         hostStatus.begun = max(hostStatus.begun, time + 1)
     }
 
-    /// Returns the recorded start time of `host` if it is later than `run`, and otherwise nil. This host then ignores statuses
-    /// that have the start time `run`.
+    /// Returns the recorded start time of `host` if it is later than `run`, and otherwise nil. A non-nil result means that this
+    /// host ignores statuses from `host` with the start time `run`.
     ///
-    /// This happens if the other host's clock was set back, and that host has lost its own last status.
+    /// This happens if the clock of `host` was set back, and `host` has lost its own last status.
     package func knownStartTime(of host: String, ifLaterThan run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
@@ -234,7 +234,8 @@ package struct HostPlacer: Sendable {
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
-        // A status from this host's previous runner looks newer if the clock was set back. Advance the start time past it.
+        // If the clock was set back, a status from this host's previous runner looks newer than the current status. Advance this
+        // host's start time past the start time in that status.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
@@ -324,7 +325,7 @@ package struct HostPlacer: Sendable {
         if hostStatus.duty != before.duty || hostStatus.labels != before.labels {
             knowledge.markAllWorkloadsForRecheck()
         }
-        // Any change of version clears the backoff, even if the failed version returns later.
+        // Any change of the workload's version clears its failure backoff, even if the failed version is deployed again later.
         failures = failures.filter {
             $0.value.until > now && $0.value.refusal.version == specs[$0.key]?.version
         }
@@ -364,7 +365,8 @@ extension Limits {
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// How long a host has to accept a reservation before it is skipped. The next host gets twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
-    /// How long a reservation outlives its slot's assignment, so that all hosts see the assignment first.
+    /// How long a reservation is kept after its slot has been assigned, so that all hosts see the assignment before the
+    /// reservation disappears.
     package static let reservationLingerDuration = MonotonicTime.Duration.seconds(1)
     /// How long a duplicate instance keeps running after the winning instance is ready.
     package static let duplicateGracePeriod = MonotonicTime.Duration.seconds(1)

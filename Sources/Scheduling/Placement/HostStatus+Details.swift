@@ -17,7 +17,7 @@ extension HostStatus {
         package var imagesOf: Set<WorkloadName> = []
         /// The workloads whose images the host lacks for its CPU architecture, and could get only from a registry.
         package var needsRegistry: Set<WorkloadName> = []
-        /// The namespaces for which the host has the files that they were applied from.
+        /// The namespaces whose applied project files this host has.
         package var filesOf: Set<String> = []
         package var runs: [Slot: JobRunRecord] = [:]
         /// The epochs of the host's volumes, and the copies that it stores of other hosts' volumes.
@@ -48,11 +48,11 @@ extension HostStatus {
         /// The feature level from which a host counts majorities among the invited hosts, reports whether a program reads its
         /// standard input, and supports project groups.
         package static let projectsGeneration: UInt64 = 1
-        /// The feature level from which a host runs workloads with HTTP ports.
+        /// The lowest feature level at which a host runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2
         /// The feature level from which a host can list and stop one-off runs.
         package static let runsGeneration: UInt64 = 3
-        /// The feature level from which a host's sidecars mark forwarded outside clients, and read
+        /// The lowest feature level at which a host's sidecars mark forwarded outside clients, and read
         /// `WorkloadConfiguration.needsExtendedHTTPSyntax`.
         package static let originsGeneration: UInt64 = 4
         package static let currentGeneration: UInt64 = originsGeneration

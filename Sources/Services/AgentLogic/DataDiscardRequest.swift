@@ -10,7 +10,7 @@ package struct DataDiscardRequest: Hashable, Sendable {
     package var retiredVolumes: [String] = []
     /// Whether the per-instance volumes that the owners' images declare are deleted.
     package var removesImageVolumes: Bool = false
-    /// The owners whose replicated state is deleted.
+    /// The services in `owners` whose replicated state is deleted.
     package var removedStates: [WorkloadName] = []
 
     package init(owners: [WorkloadName]) { self.owners = owners }

@@ -1,4 +1,5 @@
-// Services that share data or their snapshots, with all their volumes. They are paused, copied, moved and started together.
+// A group of services that share data or share snapshots, with all their volumes. The services are paused, copied, moved and
+// started together.
 
 import Identity
 import Placement
@@ -25,7 +26,7 @@ package struct VolumeGroup {
     package var home: String { members[0].spec.placement.home }
     /// The members' volumes, as `NAMESPACE/NAME`.
     package var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
-    /// The group's data volumes, which are those that have a lineage.
+    /// The group's data volumes: the volumes that have a lineage (recorded history).
     package var dataVolumes: [String] { Set(members.flatMap(\.spec.dataVolumes)).sorted() }
     package var mounts: [Mount] { members.flatMap(\.spec.mounts) }
     /// A mount that can't move, and so keeps the group on its home host.
@@ -44,7 +45,7 @@ package struct VolumeGroup {
     /// The group divided into the sets of members that share volumes.
     package var parts: [VolumeGroup] { VolumeGroup.volumeSharingSubgroups(of: members) }
     package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
-    /// The group key that joins several parts of a project, if any. See `SnapshotGroupPlanner`.
+    /// The key that joins several parts of a project into this group, or nil if there is none. See `SnapshotGroupPlanner`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
     /// The volume names and group keys that connect the members.
@@ -90,7 +91,7 @@ package struct VolumeGroup {
         members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meets) }
     }
 
-    /// Returns whether the host's release supports storing the group's data.
+    /// Returns whether the mesh release that `host` runs can store the group's data.
     package func isSupported(by host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isBackedByImplicitVolume))
@@ -141,9 +142,10 @@ package struct VolumeGroup {
         return holders.sorted { $0.time > $1.time }.prefix(copies - 1).map(\.host)
     }
 
-    /// Returns the live host that alone has used all the volumes in a later epoch than the order's. Such a host exists if a
-    /// partitioned previous home host changed the order before learning of its successor. If a restore on the home host has since
-    /// superseded that data, returns the home host instead.
+    /// Returns the only host that has used all the volumes in the latest epoch, if that host is alive and that epoch is later
+    /// than the deployment order's. This happens if a previous home host changed the deployment order during a partition, before
+    /// learning of the new home host. If a restore on the home host has since superseded that data, returns the home host
+    /// instead.
     package func hostWithLaterData(in hosts: [HostStatusAndLiveness]) -> String? {
         let epochs = hosts.map { host in
             (
@@ -160,8 +162,8 @@ package struct VolumeGroup {
         return own.isAlive ? home : nil
     }
 
-    /// Returns whether the host's data has superseded `epoch`. Lineages are checked, because a restore on the home host doesn't
-    /// change the order's epoch.
+    /// Returns whether the host's data is newer than the data of `epoch`. The check uses the volumes' lineages (histories),
+    /// because a restore on the home host doesn't change the deployment order's epoch.
     private func hasSuperseded(epoch: UInt64, on host: HostStatus) -> Bool {
         !dataVolumes.isEmpty && !host.hasBlockedVolume(for: dataVolumes)
             && dataVolumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 > epoch }

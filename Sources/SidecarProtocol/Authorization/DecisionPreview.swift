@@ -50,7 +50,7 @@ package enum DecisionPreview {
             return authorizer
         }
 
-        /// Returns this end as the peer of `other`, as if it had just reported its policy head.
+        /// Returns this sidecar as `other` would see it, assuming that this sidecar has just reported its policy head (epoch and hash).
         fileprivate func asPeer(of other: SidecarInputs, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
                 subject: effectiveSubject,

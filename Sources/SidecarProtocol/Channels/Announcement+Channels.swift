@@ -6,8 +6,8 @@ import Primitives
 import Workloads
 
 extension Announcement {
-    /// The key of the extension that holds a 4-byte digest of the first part of each subscribed pattern. The extension is omitted
-    /// if a first part is a wildcard, or if there are too many.
+    /// The key of the announcement extension that lists the subscribed patterns, each as a 4-byte digest of the pattern's first
+    /// part. The extension is omitted if a first part is a wildcard, or if there are too many digests.
     private static let channelsKey = "channels"
 
     package mutating func setSubscriptionDigests(for rules: [ChannelRule], key: DiscoveryKey) {

@@ -50,7 +50,7 @@ package enum LauncherMessage: Hashable, Sendable {
     /// Carries a descriptor that a previous sidecar saved under this name. All such messages precede `network`.
     case kept(String)
     /// Carries a descriptor that reports the workload's connection attempts and datagrams that found no listener. The kernel
-    /// holds their packets in the sidecar's network namespace (M) until the sidecar releases them.
+    /// holds these packets in the sidecar's network namespace (M) until the sidecar releases them.
     case dials
     /// Carries a descriptor that reports pings, multicast, and connections to the workload's own address that found no listener.
     /// The kernel holds these packets in the workload's network namespace (W) until the sidecar passes or drops them.
@@ -76,23 +76,23 @@ package enum SidecarMessage: Hashable, Sendable {
     case failed(String)
     /// Asks the launcher to start a node, because the sidecar needs a certificate and no node answers.
     case needsNode
-    /// Asks the launcher to start the user-space stack, replacing a running one. The sidecar itself may not execute programs. The
-    /// stack's end of its channel, and its log, are attached.
+    /// Asks the launcher to start the user-space stack, replacing a running one. The sidecar itself may not execute programs. Two
+    /// descriptors are attached: the stack's end of the channel, and the stack's log.
     case startStack
     /// Asks the launcher to terminate the user-space stack unconditionally.
     case endStack
-    /// Asks the launcher to start the process that runs scripts, replacing a running one. That process's end of its channel, and
-    /// its log, are attached.
+    /// Asks the launcher to start the process that runs scripts, replacing a running one. Two descriptors are attached: the new
+    /// process's end of the channel, and its log.
     case startScripts
     /// Asks the launcher to terminate the process that runs scripts unconditionally.
     case endScripts
-    /// Asks the launcher to start the state store's process, replacing a running one. That process's end of its channel, its log,
-    /// the replica's directory and the directory's lock are attached.
+    /// Asks the launcher to start the state store's process, replacing a running one. Four descriptors are attached: the new
+    /// process's end of the channel, its log, the replica's directory and the directory's lock.
     case startState
     /// Asks the launcher to terminate the state store's process unconditionally.
     case endState
-    /// Asks the launcher to start the process that inspects HTTP requests, replacing a running one. That process's end of its
-    /// channel, and its log, are attached.
+    /// Asks the launcher to start the process that inspects HTTP requests, replacing a running one. Two descriptors are attached:
+    /// the new process's end of the channel, and its log.
     case startHTTP
     /// The workload was denied something that an entry in its configuration could allow. The text is for the user at the
     /// terminal, if there is one.
@@ -109,7 +109,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case verdict(UInt32, passes: Bool)
     /// The reply to `LauncherMessage.leave`: the workloads that call this instance have been notified that it is stopping.
     case left
-    /// Requests the host socket for this `publish` entry, for a launch without a program.
+    /// Asks the launcher for the host socket of this `publish` entry. Used when the launcher runs a sidecar without a program.
     case openPort(PortPublication)
     /// The sidecar now needs only the sockets of these `publish` entries.
     case keepPorts([PortPublication])

@@ -87,7 +87,8 @@ package struct VirtualAddressTable: Sendable {
         return (address, true)
     }
 
-    /// Assigns an address to a flow's peer. A peer of the same workload gets a separate address, never this workload's own.
+    /// Assigns an address to a flow's peer. If the peer is another instance of this sidecar's workload, it gets a separate
+    /// address, never the workload's own.
     package mutating func assignAddress(toPeer peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         assignAddress(to: peer == own ? VirtualAddressTable.siblings : peer)
     }

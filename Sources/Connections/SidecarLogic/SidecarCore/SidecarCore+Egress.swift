@@ -165,8 +165,8 @@ extension SidecarCore {
         // Add the new permissions before revoking the old ones, so that a flow survives if a different `egress` entry now allows it.
         allowLiteralEgressAddresses()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revokeEgress(range) }
-        // Resolve known names again, because they may now allow other ports or addresses. If the old policy was `public`, queried
-        // names weren't tracked, so all listed names are resolved.
+        // Resolve known names again, because the new rules may allow other ports or addresses for them. If the old `egress`
+        // setting was `public`, queried names weren't tracked, so all listed names are resolved.
         for host in old.isPublic ? egress.names : egressNames.hosts { refreshEgressName(host) }
     }
 

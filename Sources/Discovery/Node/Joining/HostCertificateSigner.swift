@@ -1,5 +1,6 @@
 // Signs hosts' certificates with a manager's root key. If another manager admitted a host, the renewed certificate copies the
-// name and rights from the certificate that the host presents. Losing a manager's register therefore doesn't prevent renewal.
+// name and rights from the certificate that the host presents. Renewal therefore works even if a manager's `HostRegistry` is
+// lost.
 
 import Identity
 import Primitives
@@ -28,8 +29,9 @@ struct HostCertificateSigner {
         return shown
     }
 
-    /// Returns a register entry built from the certificate that a host presents. Returns nil without a host certificate, or if
-    /// the certificate was signed manually and its root wasn't removed; such a certificate must be renewed manually.
+    /// Returns a `HostRegistry` entry built from the certificate that a host presents, or nil without a host certificate. Also
+    /// returns nil for a manually signed certificate whose root hasn't been removed, because that certificate must be renewed
+    /// manually.
     func registerEntry(from shown: Certificate?) -> HostRegistry.Host? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
@@ -37,8 +39,8 @@ struct HostCertificateSigner {
         return HostRegistry.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
-    /// Returns whether the requesting host may have an operator or policy key: it is a manager, or has had such a certificate for
-    /// all names before.
+    /// Returns whether the requesting host may have an operator or policy key. The host must be a manager, or must have had such
+    /// a certificate for all names before.
     func mayHoldOperatingKey(_ request: OperatingKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
@@ -51,8 +53,8 @@ struct HostCertificateSigner {
             && domain.bundle.signingRoot(of: former) != nil
     }
 
-    /// Returns whether this manager should renew the certificate `former` now. Managers wait for a while, so that the manager
-    /// that signed the certificate, or the first host, can renew it first.
+    /// Returns whether this manager should renew the certificate `former` now. The certificate's signer and the domain's first
+    /// host get the first chance to renew it, so other managers wait for a while.
     func mayRenewNow(replacing former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.signingRoot(of: former) != nil else {
             return true

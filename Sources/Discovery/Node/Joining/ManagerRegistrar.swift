@@ -56,8 +56,8 @@ struct ManagerRegistrar {
         try addToBundle([own], isOwn: true)
     }
 
-    /// Returns a statement in which the first host identifies its own root, so that another manager can remove that root. Returns
-    /// nil if such a statement exists, or if this host holds no active root of the trust bundle.
+    /// Returns a statement in which the domain's first host admits its own root, so that another manager can remove that root.
+    /// Returns nil if such a statement exists, or if this host holds no active root of the trust bundle.
     private func selfAdmissionStatement(_ domain: IssuerKeyMaterial) throws -> ManagerStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
@@ -92,10 +92,10 @@ struct ManagerRegistrar {
 
     // MARK: Other hosts' roots
 
-    /// Handles another host's offered root: admits it as a manager if it was invited as one, or else names it as a standby if
-    /// there is room.
+    /// Handles a root that another host has offered. Admits that host as a manager if it was invited as one. Otherwise makes it a
+    /// standby (a possible future manager) if there is room.
     ///
-    /// - Parameter isInvited: whether the host's invitation made it a manager.
+    /// - Parameter isInvited: whether the host was invited as a manager.
     mutating func handleRootOffer(_ offer: OfferedRoot, isInvited: Bool, _ domain: IssuerKeyMaterial) throws {
         let roster = domain.bundle.roster
         let id = offer.root.signingKey.keyID
@@ -124,7 +124,7 @@ struct ManagerRegistrar {
 
     /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
     ///
-    /// - Parameter keys: the IDs of the keys whose certificates from these roots also stay valid.
+    /// - Parameter keys: key IDs. Certificates that the removed roots have issued for these keys also stay valid.
     func removeRoots(
         _ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerKeyMaterial
     )
@@ -138,7 +138,8 @@ struct ManagerRegistrar {
                 !roster.isRootRemoved(id)
             else { return nil }
             let signed = roster.statements.filter { $0.signer == id }.map(\.id)
-            // A standby's root has certified nothing, so its removal needs no list of keys that stay valid.
+            // The root of a standby (a possible future manager) has signed no certificates, so its removal needs no list of keys
+            // that stay valid.
             let kept = roster.isRootActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
             return try ManagerStatement(

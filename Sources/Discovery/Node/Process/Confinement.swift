@@ -16,7 +16,7 @@ extension Confinement {
     package static let issuerCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.files + SystemCalls.processes
 
-    /// The capabilities that root's issuer needs to inspect the programs of other users that request workload names.
+    /// The capabilities that root's issuer needs to inspect other users' programs when those programs request workload names.
     private static let issuerCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_TRACE) | 1 << UInt64(MESH_CAN_READ_ALL)
 

@@ -29,7 +29,7 @@ package struct LineageRecords {
         FileBytes.read(recordPath(volume)).flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
     }
 
-    /// Returns the lineages of those `volumes` that aren't blocked.
+    /// Returns the lineage (history) of each of `volumes`, omitting volumes that are blocked from use.
     package func lineages(of volumes: [String]) -> [String: VolumeLineage] {
         var lineages: [String: VolumeLineage] = [:]
         for volume in volumes {
@@ -69,7 +69,8 @@ package struct LineageRecords {
         }
     }
 
-    /// Returns the path of a symlink to the real directory that contained a bind mount at its last start.
+    /// Returns the path of a symlink that records where a bind mount was at its last start. The symlink points to the real
+    /// directory that contained the mount.
     package func bindParentSymlinkPath(of volume: String) -> String {
         "\(FilePath.directory(of: recordPath(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
     }

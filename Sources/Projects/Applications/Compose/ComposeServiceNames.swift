@@ -18,7 +18,7 @@ struct ComposeServiceNames {
         let others: [(name: NameAlias, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
-            // Returns nil for a name that couldn't be looked up anyway.
+            // Parses `name` as an alias of the workload. Returns nil for an invalid name, which couldn't be looked up anyway.
             func known(_ name: String) -> NameAlias? {
                 try? ConfigurationGrammar.parseNameAlias("\(name)=\(workload)", namespace: workload.namespace)
             }

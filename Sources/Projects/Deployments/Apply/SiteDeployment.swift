@@ -1,4 +1,5 @@
-// The steps of `mesh apply` for sites: it fills in their details for the deployment orders, and waits until they are served.
+// The steps of `mesh apply` for sites: filling in each site's details for the deployment orders, and waiting until the sites are
+// served.
 
 import AgentLogic
 import Applications
@@ -78,7 +79,8 @@ package enum SiteDeployment {
                 continue
             }
             try rejectSite(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
-            // Remove the conflicting site from the spec, because a 0.2.0 host would give it to the workload whose name sorts first.
+            // Remove the conflicting site from the spec, because a host on release 0.2.0 would give the site to the workload
+            // whose name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in
@@ -188,7 +190,8 @@ package enum SiteDeployment {
 
     // MARK: Waiting for sites to be served
 
-    /// Waits for the applied sites, and adds their outcomes. A certificate order that failed earlier is retried immediately.
+    /// Waits until the applied sites are served, and adds the results to `outcomes`. A certificate request that failed earlier is
+    /// retried immediately.
     package static func waitUntilSitesServed(
         _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout WorkloadOutcomes
     )

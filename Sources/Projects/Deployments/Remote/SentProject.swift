@@ -51,7 +51,8 @@ package struct SentProject: Sendable {
     /// The read-only bind mounts and secrets that the sender lacks or omits, relative to the project's remote root. The receiver
     /// keeps its existing files at these paths.
     var unsent: [String] = []
-    /// The sender's uid, or nil if a service runs as that uid. A non-root receiver becomes the owner of the files with this uid.
+    /// The sender's uid, or nil if a service runs as that uid. If the receiving user isn't root, that user becomes the owner of
+    /// the files that have this uid.
     var ownUser: UInt32?
     /// The project's identity. Nil if the sender runs an earlier release, or if the files aren't a compose project.
     var identity: ComposeProjectIdentity?

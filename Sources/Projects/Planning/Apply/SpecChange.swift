@@ -7,11 +7,11 @@ import Workloads
 package enum SpecChange: Equatable {
     case new
     case none
-    /// The sidecar applies these keys while the program runs.
+    /// The sidecar applies the changes to these config keys while the program runs.
     case live([String])
-    /// The runner applies these keys, and neither program nor sidecar notices.
+    /// The runner applies the changes to these config keys, and neither the program nor the sidecar notices.
     case kept([String])
-    /// These keys need a restart of the program.
+    /// The changes to these config keys need a restart of the program.
     case restart([String])
 
     /// - Parameter before: the old spec's config; nil if it can't be read.

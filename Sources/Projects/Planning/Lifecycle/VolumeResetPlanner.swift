@@ -8,7 +8,7 @@ package struct VolumeBlockDetails {
     let reason: VolumeLineageRecord.StartBlocker.Reason
     /// The user's directory, if the volume backs a bind mount; otherwise empty.
     let location: String
-    /// Whether no host has a copy that the directory could be compared with.
+    /// Whether no host has a copy of the volume to compare the directory with.
     let isOnlyInstance: Bool
     /// Whether the workload itself mounts the volume.
     let isMounted: Bool

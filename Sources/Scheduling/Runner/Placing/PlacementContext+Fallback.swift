@@ -1,9 +1,9 @@
-// Automatically rolls back a new version that fails during its trial.
+// Automatically rolls back a new version that fails during its trial, before it has proved stable.
 //
-// `mesh apply` signs the fallback in advance: the previous order, numbered directly after the new order. The
-// host on which an instance fails activates it, and the others apply it like any order. Once an instance has
-// passed the trial, `mesh apply` resends its order with a later number, which cancels the fallback. So across
-// a partition, success wins over failure.
+// `mesh apply` signs the fallback in advance. The fallback is the previous deployment order, numbered directly after the new
+// order. The host on which an instance fails activates the fallback, and the other hosts apply it like any order. Once an
+// instance has passed the trial, `mesh apply` resends the new order with a later number, which cancels the fallback. So across a
+// partition, success wins over failure.
 
 import Identity
 import Orders
@@ -13,7 +13,7 @@ import SystemIO
 import Workloads
 
 extension PlacementContext {
-    /// Recomputes a workload's fallback after its current or previous order has changed.
+    /// Recomputes a workload's rollback order after its current or previous deployment order has changed.
     func refreshRollbackOrder(forKey key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil

@@ -56,8 +56,8 @@ package struct DebianPackage: Equatable {
                 "the package is for \(architecture), but this host is \(own)",
                 fix: "upgrade each architecture separately, with --host NAME and a matching package")
         }
-        // Skip apt if the dependencies are unchanged, or if no package is fully installed. apt refuses to work after an
-        // unfinished installation, which only dpkg can replace.
+        // Skip apt if the dependencies are unchanged, or if no mesh package is fully installed. After an unfinished installation
+        // apt refuses to work, and only dpkg can replace that installation.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
         // Parse lines of the form `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`.
         let lines: [[Substring]] = try runAptSatisfy(["--simulate"]).outputLines.map {
@@ -71,7 +71,8 @@ package struct DebianPackage: Equatable {
         let missing: [String] = try missingDependencies()
         guard !missing.isEmpty else { return }
         close(try Self.acquireDpkgLock(reportProgress: say))
-        // Remember the manual packages, because `apt-get satisfy` marks all requested packages as manual, even those already installed.
+        // Remember which packages are marked as manually installed, because `apt-get satisfy` gives that mark to all requested
+        // packages, even those already installed.
         let chosen: [String] = try Self.run(["apt-mark", "showmanual"]).outputLines
         _ = try runAptSatisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
         let marked = Set(try Self.run(["apt-mark", "showmanual"]).outputLines).subtracting(chosen)

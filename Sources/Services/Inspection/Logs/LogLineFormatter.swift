@@ -26,7 +26,8 @@ package struct LogLineFormatter {
 
     /// The origin of each log directory, indexed by its number.
     private var origins: [LogOrigin] = []
-    /// Whether each line is prefixed with its workload and host. Otherwise it is prefixed with its program, if there are several.
+    /// Whether each line is prefixed with its workload and host. If false, a line is prefixed with its program's name when there
+    /// are several programs.
     private let namesWorkloads: Bool
     private var prefixes: [[UInt8]] = []
     /// Whether lines start as those of docker compose do: with the container, and then the time.

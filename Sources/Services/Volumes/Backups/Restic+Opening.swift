@@ -131,8 +131,8 @@ extension Restic {
             return (try? repositoryID(using: trial)) != nil
         }
         guard let fitting = try names.first(where: { try canOpenWithKeyFiles([$0]) }) else { return nil }
-        // restic skips key files of other passwords, so a key file is mismatched if trying it first makes the open fail. Try
-        // twice to rule out a transient failure.
+        // restic skips key files that have other passwords. So if the open fails when a key file is tried first, that key file
+        // doesn't match the config. Try twice to rule out a transient failure.
         return (
             fitting,
             try names.filter {
@@ -142,16 +142,16 @@ extension Restic {
         )
     }
 
-    /// Sets aside mismatched key files and the files written with them. Returns the matching key file if there were several to
-    /// choose from.
+    /// Moves aside the key files that don't match the config, and the files written with those keys. Returns the matching key
+    /// file if there were several to choose from.
     private func repairKeyFiles(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String?
     {
         guard let files, let (fitting, unfit) = try classifyKeyFiles(for: command.key, scratch) else {
             return nil
         }
         command.keyHint = fitting
-        // Also check on the first open, because the second master key may have another password. Only a local directory needs the
-        // check, because a backup host never replaces a config.
+        // Look for files written with a second master key. Do so on the first open too, because that key may have another
+        // password. Only a local directory needs this check, because a backup host never replaces a repository's config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
             let count = try MismatchedKeyFiles(
                 directory: RepositoryDirectory(path: directory), command: command

@@ -15,7 +15,8 @@ package struct GroupMove {
     private let group: VolumeGroup
     private let host: String
     private let hosts: DomainHosts
-    /// A set-aside version on the home host that is to replace its volume while the group is stopped.
+    /// A set-aside version of a volume (kept under another name) on the home host. That version replaces the volume while the
+    /// group is stopped.
     var aside: String?
 
     package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
@@ -107,8 +108,8 @@ package struct GroupMove {
 
     private func sendSnapshot(from source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
-            // Omit the workloads in the last pass. By then the home host has processed the group's stop, which shows that its
-            // orders are current.
+            // Omit the list of workloads in the last pass. By then the home host has processed the order to stop the group, which
+            // shows that its deployment orders are current.
             let answer = try source.requestCopyUpdate(
                 group.volumes[0], to: host, isLast: isLast, workloads: isLast ? [] : group.workloads)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }

@@ -145,7 +145,7 @@ extension FileListing {
             return lstat(path, &status) == 0 ? status.st_ctim.tv_sec * second + status.st_ctim.tv_nsec : nil
         }
         guard ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory else {
-            // Use the time at which the volume's link was set aside, because earlier releases recorded nothing else.
+            // Use the time at which the volume's symlink was set aside (renamed), because earlier releases recorded nothing else.
             let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
                 $0.qualifiedName.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
             }

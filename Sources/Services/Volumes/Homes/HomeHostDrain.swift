@@ -9,10 +9,10 @@ import Placement
 import Workloads
 
 package enum HomeHostDrain {
-    /// Moves the workloads whose home is `host` to other hosts. A workload stays if no other host can take it.
+    /// Moves the workloads whose home host is `host` to other hosts. A workload stays if no other host can take it.
     ///
-    /// - Parameter namespaces: the projects whose data stays.
-    /// - Returns: a line for each move that has failed.
+    /// - Parameter namespaces: the projects whose data stays on `host`.
+    /// - Returns: an error message for each move that has failed.
     package static func drain(
         _ host: String, excludingNamespaces namespaces: Set<String> = [], _ hosts: DomainHosts
     )

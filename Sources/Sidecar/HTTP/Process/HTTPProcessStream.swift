@@ -9,7 +9,8 @@ final class HTTPProcessStream {
     let id: UInt32
     /// The connection to schedule when a frame arrives, or nil after `close`.
     var connection: HTTPConnection?
-    /// The callee instance of an upstream: the preferred one until `isOpened` is set, and then the one actually reached.
+    /// For an upstream stream, the callee instance. This is the preferred instance until `isOpened` is set, and afterwards the
+    /// instance actually reached.
     var link: LinkID?
     var isOpened: Bool = false
     private(set) var input = ByteBuffer()

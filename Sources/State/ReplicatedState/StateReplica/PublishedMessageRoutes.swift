@@ -25,8 +25,8 @@ struct PublishedMessageRoutes: Sendable {
         told.remove(peer)
     }
 
-    /// Sets the recipients of the next message. `route` lists host names separated by spaces, this host's first. If there are no
-    /// others, the message goes to all.
+    /// Sets the recipients of the next message. `route` lists host names separated by spaces, starting with this host's name. If
+    /// `route` names no other host, the message goes to all peers.
     mutating func setRouteOfNextMessage(_ route: [UInt8]) {
         let names: [ArraySlice<UInt8>] = route.split(separator: UInt8(ascii: " "))
         if names.first != own { told = [] }

@@ -29,13 +29,14 @@ struct BackgroundJobState {
     /// The gossip inputs that arrived while the store was busy, and their total size.
     var inbox: [StateGossip.Input] = []
     var inboxBytes = 0
-    /// Under `fsync: always`, the number of the last log record before a job's records, and of the job's last record once known.
+    /// Two log record numbers, used under `fsync: always`. `before` is the last record written before a background job. `last` is
+    /// the job's own last record, once known.
     var records: (before: UInt64, last: UInt64?)?
-    /// The number of the last batch of mutations whose clients may be answered.
+    /// The number of the last mutation batch for which replies may be sent to clients.
     var answered: UInt64 = .max
     /// Whether the current job is committing the changes made during the previous job.
     var isCatchingUp = false
-    /// Whether the disk backlog is due to a job's deltas, in which case only writers wait for it.
+    /// Whether the backlog of disk writes is due to a background job's deltas. If so, only writing clients wait for the backlog.
     var isDraining = false
     var closesNext = false
 }
@@ -51,8 +52,8 @@ final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
     private let partSize: Int
     var store: ReplicatedStore
     var gossip: StateGossip
-    /// The job's results: the gossip effects other than `apply`, the checksum of each delta among them, and the mutations for the
-    /// keyspace.
+    /// The job's results: the gossip effects other than `apply`, a checksum for each delta in those effects, and the mutations
+    /// for the keyspace.
     var effects: [StateGossip.Effect] = []
     var checksums: [UInt32] = []
     var mutations: [Mutation] = []
@@ -330,7 +331,8 @@ extension StateReplica {
 }
 
 extension ReplicatedStore {
-    /// Returns whether a delta removes many elements or, if `isShared` is true, changes a large collection in any way.
+    /// Returns whether a delta removes many elements. While a snapshot is running (`isShared`), any change to a large collection
+    /// counts too.
     func isLargeDelta(_ delta: Delta, threshold: Int, isSnapshotRunning isShared: Bool) -> Bool {
         var elements = 0
         for operation in delta.operations {

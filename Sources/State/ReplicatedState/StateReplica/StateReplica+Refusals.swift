@@ -58,7 +58,7 @@ extension StateReplica {
 
 /// A record of a replica whose changes are rejected because their timestamps are too far in the future.
 struct ClockSkewRejection: Sendable {
-    /// The replica's highest counter that was seen at the time of the refusal.
+    /// The highest change counter that had been seen from that replica when its changes were rejected.
     var counter: UInt64
     var milliseconds: Int64
 }
@@ -97,7 +97,7 @@ package struct RejectionLogLimiter: Sendable {
             return nil
         }
         let more = notes[name]?.more ?? 0
-        // Drop old notes, so that those of departed peers and origins don't pile up.
+        // Drop old entries, so that entries for departed peers and originating replicas don't pile up.
         notes = notes.filter { time - $0.value.time < Limits.refusalLogInterval * 2 }
         notes[name] = SuppressionState(time: time)
         return more

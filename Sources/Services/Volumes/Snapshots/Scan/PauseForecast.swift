@@ -12,7 +12,7 @@ import Workloads
 struct PauseForecast {
     /// The maximum duration of a pause.
     let milliseconds: Int
-    /// The last read time of each file that the pause must read again.
+    /// For each file that must be read again during the pause, its device and how long its last read took.
     private var reads: [UInt64: (device: dev_t, milliseconds: Int)] = [:]
     private var slowest: (name: String, milliseconds: Int)?
 

@@ -127,7 +127,7 @@ struct CopyReceiver {
             {
                 try? removeUnreferenced(keeping: [loadIndex(at: indexFile)])
             }
-            // Delete the journal last, because the space that it frees would hide that the disk is full.
+            // Delete the journal last, because freeing its space earlier would hide that the disk is full.
             if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [RequestedFile]
@@ -249,8 +249,8 @@ struct CopyReceiver {
         let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
-            // Skip the hash check for a draft, whose files change while they are sent. The next transfer hashes those files
-            // before it resumes them.
+            // Skip the hash check for a draft (an inconsistent first pass), whose files change while they are sent. The next
+            // transfer hashes those files before it resumes them.
             guard content.count == node.length(of: block),
                 isDraft || content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
             else { throw CopyReceiver.hashMismatchError("block") }

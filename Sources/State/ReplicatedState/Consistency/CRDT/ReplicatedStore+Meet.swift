@@ -40,8 +40,8 @@ enum ConflictAmendment: Sendable {
 struct KeyStateBeforeChange {
     var kind: RedisDataType?
     var expiry: KeyExpiry?
-    /// The key's visible contents and expiry. Set only if the remote change expires the key without having seen a local change of
-    /// its expiry.
+    /// The key's visible contents and expiry. Set only if the remote change expires the key, and its writer hadn't seen a local
+    /// change to the key's expiry.
     var kept: (shown: [Mutation], expiry: KeyExpiry)?
 }
 
@@ -74,8 +74,8 @@ extension ReplicatedStore {
     /// Records an amendment if a remote change has conflicted with local ones. `meeting` is the key's state before the change.
     mutating func detectConflict(_ change: OperationWithContext, _ meeting: KeyStateBeforeChange) {
         let key = change.operation.key
-        // A change with this replica's own name is being replayed from its log. Drop the pending amendment, because the replayed
-        // changes already contain it.
+        // This replica's own change is being replayed from the log. Drop the pending amendment (follow-up change), because the
+        // replayed changes already contain it.
         guard !isLocalChange(change.dot) else {
             amendments[key] = nil
             return
@@ -111,7 +111,8 @@ extension ReplicatedStore {
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
-        // Expire the key only if it has local writes from before the expiry time. Later writes went to a key that had expired here too.
+        // Expire the key only if it has local writes from before the expiry time. Any later write was made after the key had
+        // expired on this replica too.
         if contents.hasValueWritten(atOrBefore: time, by: { isLocalChange($0) }) {
             amendments[key] = .ends(time)
         }
@@ -129,8 +130,8 @@ extension ReplicatedStore {
         amendments[key] = .persists
     }
 
-    /// Handles a remote SET without an expiry that has removed the expiry of a later local SET. Schedules an amendment that
-    /// writes the local expiry again.
+    /// Handles a conflict between two SETs: an earlier remote SET without an expiry has removed the expiry of a later local SET.
+    /// Schedules an amendment (follow-up change) that writes the local expiry again.
     private mutating func checkForEarlierRemoteSet(_ change: OperationWithContext) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
@@ -174,7 +175,7 @@ extension ReplicatedStore {
         for id in ids.sorted() { checkStreamEntryConflict(id, of: key) }
     }
 
-    /// Checks whether a remote increment or insertion conflicts with data that was reimported here.
+    /// Checks whether a remote increment or insertion conflicts with data that `mesh state import --anew` wrote.
     private mutating func checkReimportConflict(_ change: OperationWithContext) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
@@ -188,7 +189,7 @@ extension ReplicatedStore {
         if meets { amendments[change.operation.key] = .yields }
     }
 
-    /// Checks whether a merged key conflicts with data that was reimported here.
+    /// Checks whether a merged key conflicts with data that `mesh state import --anew` wrote.
     mutating func checkReimportConflict(_ key: ByteString) {
         guard let contents = entries[key]?.contents else { return }
         if isRestoring {
@@ -228,8 +229,8 @@ extension ReplicatedStore {
 // MARK: - Values by writer
 
 extension CRDTKeyEntry.Contents {
-    /// Returns whether a replica that `isOf` selects wrote a visible value at or before `time`. Sums always count, because their
-    /// times are unknown.
+    /// Returns whether a replica selected by the predicate `isOf` wrote a visible value at or before `time`. Sums of increments
+    /// count regardless of `time`, because their write times are unknown.
     fileprivate func hasValueWritten(atOrBefore time: KeyExpiry, by isOf: (LocalDot) -> Bool) -> Bool {
         string?.hasValueWritten(atOrBefore: time, by: isOf) ?? false
             || hash.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
@@ -239,7 +240,8 @@ extension CRDTKeyEntry.Contents {
             || list.elements.contains { $0.cell.hasValueWritten(atOrBefore: time, by: isOf) }
     }
 
-    /// Returns the latest time at which a replica that `isOf` selects wrote a value of this type, or nil if the key has no such value.
+    /// Returns the latest time at which a replica selected by the predicate `isOf` wrote a value of type `kind`. Returns nil if
+    /// the key has no such value.
     fileprivate func latestWriteTime(of kind: RedisDataType, by isOf: (LocalDot) -> Bool) -> HybridTimestamp?
     {
         switch kind {
@@ -275,8 +277,8 @@ extension HybridTimestamp {
 extension CRDTCell {
     var hasReimportedValue: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless that value wins, and the cell
-    /// has increments that were made without seeing it.
+    /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless two conditions hold: the
+    /// imported value is the winning one, and the cell has increments whose writers hadn't seen that value.
     func withoutReimportedValue(_ replicas: ReplicaTable) -> CRDTCell? {
         guard case .many(var parts) = self, let reimported = winningRegister(replicas),
             reimported.time.isReimported,

@@ -62,8 +62,8 @@ extension RaftCore {
         } else {
             leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: offset)
         }
-        // Don't send another chunk right away if the follower has made no progress or has all chunks. The next heartbeat resends
-        // it, until the follower has stored the snapshot.
+        // Don't send another chunk right away if the follower has made no progress or has all chunks. Each heartbeat resends a
+        // chunk instead, until the follower has stored the snapshot.
         leaderState?.peers[peerIndex].isAwaitingReply = offset == before || offset == snapshot.bytes
     }
 
@@ -83,7 +83,7 @@ extension RaftCore {
     package func persistentState(applicationState state: [UInt8]) -> RaftPersistentState {
         var persistentState = RaftPersistentState()
         persistentState.hardState = hardState
-        // A witness commits nothing, so its position is the log's base rather than the commit index.
+        // A witness replica commits nothing, so its snapshot position is the log's base rather than the commit index.
         let index = max(commitIndex, log.base.index)
         persistentState.snapshot = RaftSnapshot(
             lastIncluded: RaftLogPosition(index: index, term: log.term(at: index) ?? 0),

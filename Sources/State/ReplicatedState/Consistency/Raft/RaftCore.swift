@@ -59,9 +59,10 @@ package struct RaftCore: Sendable {
     /// The numbers of the last record submitted to the disk (`written`) and of the last record synced (`durable`).
     private(set) var written: UInt64
     private(set) var durable: UInt64
-    /// The number of the last record that contains the hard state (term and vote).
+    /// The sequence number of the last disk record that contains the hard state (term and vote).
     private(set) var hardStateRecord: UInt64
-    /// The index of the last entry on disk. `storing` lists the records of the entries that aren't durable yet.
+    /// The index of the last log entry on disk. For entries that aren't durable yet, `storing` lists the disk record numbers and
+    /// log indexes.
     private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
     private var held: [ActionAwaitingSync] = []
