@@ -25,7 +25,7 @@ package final class NodeClient {
         case detours([Endpoint], isOpen: Bool)
         /// A peer asks this sidecar to connect back to it; see `SidecarCore.Input.callRequested`.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-        /// An inbound connection is waiting at a relay, to be fetched from these endpoints.
+        /// An inbound connection is waiting at a relay. The sidecar can pick the connection up at these endpoints.
         case callWaits(CallbackID, at: [Endpoint])
         /// The current sequence number of the host's trust bundle.
         case trust(sequence: UInt64)

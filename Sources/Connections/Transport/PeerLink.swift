@@ -39,7 +39,7 @@ package protocol PeerLinkDelegate: AnyObject {
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer has reauthenticated, with a new certificate or only with new keys.
     func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer)
-    /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attach`.
+    /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attachStream` is called.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest)
     /// Called for the control frames that the link doesn't handle itself. A `reset` is reported before the stream's
     /// `LocalStreamHandler` is notified. A `reset` is also reported when this side closes a stream because its permit is stale or
@@ -122,7 +122,7 @@ package final class PeerLink {
     var partial = ByteBuffer()
     /// The decrypted records of the current read.
     var plaintext = ByteBuffer()
-    /// The events of the current read's frames, and where in `plaintext` their record begins.
+    /// The events decoded from the current socket read, each with the offset in `plaintext` at which its record begins.
     var events: [(event: SessionEvent, base: Int)] = []
     /// The streams that have received payload during the current read.
     var touched: [LinkStream] = []
@@ -143,7 +143,7 @@ package final class PeerLink {
     var borrowed: [StreamID: Int32] = [:]
     /// Whether the peer currently accepts passed socket descriptors, according to its last notice.
     var isPeerBorrowing = true
-    /// Whether the peer finishes delivering a stream whose end it has received, even after this link closes.
+    /// Whether the peer, once it has received a stream's end, delivers the rest of that stream even if this connection closes.
     package internal(set) var finishesStreams = false
     var receipts = DeliveryOffsets()
 
@@ -196,7 +196,7 @@ package final class PeerLink {
     /// The peer's address and port, or nil if there is no connection.
     package var remoteEndpoint: Endpoint? {
         guard let socket, socket.isLocal else { return socket?.remoteEndpoint }
-        // A peer on a unix socket is reported by its TCP endpoint.
+        // For a peer that is connected over a unix socket, report the peer's TCP endpoint.
         return target?.endpoints.first ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
     }
 

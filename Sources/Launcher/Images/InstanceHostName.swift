@@ -6,12 +6,12 @@ import Workloads
 enum InstanceHostName {
     private static let bytesMaximum = 63
 
-    /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. A first instance that has
-    /// the workload's address is `web`. A hostname set in the config applies to all instances.
+    /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. The first instance is
+    /// plain `web` if it uses the workload's address. A hostname set in the config applies to all instances.
     static func hostName(_ configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
-        // A multi-container Pod sets the hostname to its own name explicitly, which is treated as the default.
+        // A multi-container Pod explicitly sets the hostname to the workload's name. Treat that case as if no hostname were set.
         guard given.isEmpty || given == name && !configuration.programs.isEmpty else { return given }
         let number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
         let mark =

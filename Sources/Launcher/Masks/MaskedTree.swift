@@ -115,7 +115,8 @@ final class MaskedTree {
     private func needsBindMount(_ bind: MaskPlan.Bind, _ plan: MaskPlan) -> Bool {
         guard let wanted = MaskedTree.status(ofHost: bind.source) else { return false }
         let place: Int32 = openInWorkloadTree(bind.target)
-        // A missing mount point is created only under a mask, never in the host's own directories.
+        // If the mount point is missing, mount only if the target is under a mask, because mount points are never created in the
+        // host's own directories.
         guard place >= 0 else { return plan.hides(bind.target) }
         defer { close(place) }
         var mount = statvfs()

@@ -19,7 +19,8 @@ enum RunDirectoryEntries {
         symlinkat(target, directory, word)
     }
 
-    /// Returns the inode number of each entry. The numbers are those beneath any mounts, so no other file system is accessed.
+    /// Returns the inode number of each entry. For a mount point, this is the inode that the mount covers, so no other file
+    /// system is accessed.
     static func inodesByName(_ directory: Int32, called path: String) throws(LaunchFailure) -> [SystemText:
         UInt64]
     {

@@ -49,10 +49,11 @@ struct VolumeCopy: Command {
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)
     }
 
-    /// Waits until a host with a copy has the group's images. That host also fetches them in the background, but a user may shut
-    /// down the home host right after this command. Does nothing unless this host may operate the group.
+    /// Waits until `host`, which has a copy of the volumes, also has the group's container images. `host` fetches the images in
+    /// the background too, but a user may shut down the home host right after this command. Does nothing unless the local host
+    /// may operate the group.
     ///
-    /// - Returns: an error message if the host isn't ready to run the group.
+    /// - Returns: an error message if `host` isn't ready to run the group.
     private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
         guard group.fixedMount == nil, hosts.mayOperate(group) else {
             return nil

@@ -22,7 +22,7 @@ package struct HostPlacementReport: Hashable, Sendable {
         case starts([Slot])
         /// The host refuses to run the workload, for the reason in `refusal`.
         case refuses
-        /// The host is the workload's home host, and starts it once it has stopped on the named host.
+        /// The host is the workload's home host, and will start the workload once the workload has stopped on the named host.
         case follows(String, isAlive: Bool)
         case barred(ExclusionReason)
         case could

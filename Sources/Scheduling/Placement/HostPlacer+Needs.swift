@@ -24,8 +24,8 @@ extension HostPlacer {
         }
     }
 
-    /// Returns whether a dependency allows a workload's first start. An instance of the dependency's older version is about to
-    /// stop, so it counts only if the dependency's update has failed.
+    /// Returns whether a dependency is met for a workload's first start. Instances of the dependency's older version are about to
+    /// stop, so they count only if the dependency's update has failed.
     func isMetForFirstStart(_ need: StartDependency) -> Bool {
         guard !isDependencyMet(need, newestVersionOnly: true) else { return true }
         guard isDependencyMet(need), let needed = specs[need.workload] else { return false }

@@ -1,4 +1,5 @@
-// A host's duty (such as cordoned or drained) and labels, from which its next host order is derived. Does no I/O.
+// A host's scheduling status (such as cordoned or drained) and labels. The next order (stored decision) about the host is derived
+// from these settings. Does no I/O.
 
 import Orders
 import Placement
@@ -8,8 +9,8 @@ package struct OrderedHostSettings: Equatable {
     package var duty: String = HostStatus.SchedulingStatus.open.rawValue
     package var labels: [String: String] = [:]
 
-    /// Reads the settings from the host's last order, or else from its status. The order takes precedence because the status of
-    /// an absent host may not reflect that order.
+    /// Reads the settings from `last`, the latest order (stored decision) about the host, or else from the host's status. `last`
+    /// takes precedence because an absent host's status may not reflect it.
     package init(of name: String, after last: PlacementOrder?, _ view: DomainVolumeView) {
         let present: HostStatus? = view.status(of: name)
         // A host that rejoins after its removal may be a different machine, so its previous settings are ignored.

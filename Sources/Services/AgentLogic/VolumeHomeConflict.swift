@@ -31,8 +31,9 @@ package struct VolumeHomeConflict: Equatable, Sendable {
 }
 
 extension DomainVolumeView {
-    /// Returns whether this host may create a volume for an order of `epoch`. Returns false if an order of the same or a later
-    /// epoch names another home host for the volume, because two volumes would then have that name.
+    /// Returns whether this host may create a volume for a deployment order whose volume epoch is `epoch`. Returns false if an
+    /// order with the same or a later epoch names another home host for the volume, because two volumes would then have the same
+    /// name.
     package func mayCreate(_ volume: String, in epoch: UInt64) -> Bool {
         !list.works.contains { work in
             !["", list.host].contains(work.homeHost) && work.placement.data.epoch >= epoch

@@ -45,7 +45,7 @@ enum HTTPProcessReport: Equatable {
     case synced(backlog: UInt32)
     /// Requests a new upstream, on the given stream, for a load-balanced connection.
     case open(UInt32, connection: UInt32, preferred: LinkID?)
-    /// A load-balanced connection needs no more upstreams.
+    /// A load-balanced connection needs no more upstream connections.
     case released(UInt32)
     case summary(RequestSummary, route: Int)
     /// The number of retries since the previous `retried` report.

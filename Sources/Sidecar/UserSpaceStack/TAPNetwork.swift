@@ -21,7 +21,7 @@ final class TAPNetwork: StackClientDelegate {
     private var tapDevice: Int32?
     private(set) var stack: StackClient?
     private var stackCounters = StackCounters()
-    /// Whether a stack process has exited, which orphans its connections.
+    /// Whether a process of the user-space stack has exited, which orphans the connections that the process carried.
     private var hasLostStack = false
     /// Endpoints that were allowed before the stack existed.
     private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []

@@ -135,8 +135,8 @@ package struct CompiledPolicy: Sendable {
                     .init(name: ruleLabel(rule.ruleLabel(index: index)), requests: rule.requests ?? []))
             }
         }
-        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode, skip this if no rule allows any
-        // request, because the flow's own record then reports the denial.
+        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode, skip the restriction if no rule
+        // allows any request, because the flow's own log record then reports the denial.
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRuleLabel(question, time) == nil
         {
@@ -145,7 +145,7 @@ package struct CompiledPolicy: Sendable {
         return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
     }
 
-    /// Returns the first matching rule, as it appears in records. Flow rules for port 6379 also apply to channels.
+    /// Returns the label that flow records show for the first matching rule. Flow rules for port 6379 also apply to pub/sub channels.
     private func firstMatchingRuleLabel(
         of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuery,
         _ action: PolicyRule.Action, _ time: PolicyClockReadings

@@ -121,8 +121,8 @@ extension PolicyDocument {
         return joined
     }
 
-    /// Makes this document the successor of all policies in `held`. Any of their locks and revocations that it omits count as
-    /// withdrawn.
+    /// Makes this document the successor of all policies in `held`. A lock or revocation of a held policy counts as withdrawn if
+    /// this document omits it.
     ///
     /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
     package mutating func prepareAsSuccessor(of held: [SignedPolicy], rulesChangedAt rulesSince: WallTime?) {

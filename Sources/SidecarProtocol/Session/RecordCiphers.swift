@@ -1,7 +1,7 @@
 import Identity
 
-/// The record ciphers that a peer supports in addition to the mandatory ChaChaPoly, as listed in its handshake. Unnamed bits
-/// belong to other versions.
+/// The record ciphers that a peer supports in addition to the mandatory ChaChaPoly, as listed in the peer's handshake. Bits
+/// without a constant here belong to other versions.
 package struct RecordCiphers: OptionSet, Hashable, Sendable {
     package let rawValue: UInt64
 

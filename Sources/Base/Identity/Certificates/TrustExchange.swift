@@ -48,7 +48,7 @@ package struct IssuerCertificateRequest: Hashable, Sendable {
     }
 }
 
-/// The answer to a `IssuerCertificateRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
+/// The answer to an `IssuerCertificateRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
 package struct TrustGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey

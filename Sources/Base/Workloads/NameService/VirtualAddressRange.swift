@@ -87,12 +87,13 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
 /// The address ranges of one launch, which its launcher writes to the instance's directory.
 package struct LaunchAddressRanges: Hashable, Sendable {
     package var own: VirtualAddressRange
-    /// A second range whose addresses also reach peers with the `veth` datapath. A peer that uses that range may send such
-    /// addresses to this workload's program.
+    /// A second address range through which this workload also reaches peers on the `veth` datapath. A peer that uses this range
+    /// may send addresses from it to this workload's program.
     package var alias: VirtualAddressRange?
 
     package static let fileName = "ranges"
-    /// The environment variable that holds the range for workloads that have none yet, or the value `earlier`.
+    /// The environment variable that holds the address range for workloads that have no range yet. The variable may instead hold
+    /// the value `earlier`.
     package static let variable = "MESH_ADDRESSES"
     /// The value of `MESH_ADDRESSES` for a workload that was created by a release with only the original range.
     package static let earlier = "earlier"
@@ -109,8 +110,8 @@ package struct LaunchAddressRanges: Hashable, Sendable {
         self.init(ranges.first ?? .original, alias: ranges.dropFirst().first)
     }
 
-    /// Returns whether an IPv4 address belongs to the mesh. The original range always counts, because the addresses that stand in
-    /// for outside clients are in it.
+    /// Returns whether an IPv4 address belongs to the mesh. `VirtualAddressRange.original` always counts, because that range
+    /// contains the addresses that represent outside clients.
     package func contains(_ address: IPAddress) -> Bool {
         guard let number = address.v4 else { return false }
         let range: VirtualAddressRange = VirtualAddressRange(containing: number)

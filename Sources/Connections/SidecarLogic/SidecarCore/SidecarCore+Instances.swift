@@ -69,7 +69,8 @@ extension SidecarCore {
         links[id]?.verdicts?.ports.contains { $0.verdict == .allow } == false
     }
 
-    /// Whether an instance is still being dialled, or has yet to send its verdicts or agree on the policy.
+    /// Whether any instance of the callee is still being dialled, has yet to send its verdicts (which ports it allows), or has
+    /// yet to agree on the policy.
     private func isAwaitingVerdicts(_ callee: Callee) -> Bool {
         callee.providers.values.contains { $0.link != nil }
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
@@ -147,7 +148,8 @@ extension SidecarCore {
         routeWaitingFlows(for: name)
     }
 
-    /// Whether all ports listed in `calls` are open. False if `calls` lists no ports, because any instance may then add one.
+    /// Whether all ports that `calls` lists for the callee are open. False if `calls` lists no ports, because any instance may
+    /// then report another port.
     private func areCalledPortsOpen(_ callee: Callee, _ name: WorkloadName) -> Bool {
         // Return false if the callee has a traffic split, because splitting flows requires knowing all of its versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }

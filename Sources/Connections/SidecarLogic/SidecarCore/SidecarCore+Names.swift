@@ -228,7 +228,7 @@ extension SidecarCore {
 
     // MARK: Listeners
 
-    /// Opens and closes a callee's listeners to match its verdicts.
+    /// Opens and closes the listeners on a callee's address to match the callee's verdicts (which ports it allows).
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let wanted = isStopping ? [] : desiredListenerPorts(of: callee, name).union(callee.awaited)

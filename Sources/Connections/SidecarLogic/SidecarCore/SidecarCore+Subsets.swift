@@ -117,7 +117,7 @@ extension SidecarCore {
 
     // MARK: Listeners
 
-    /// Opens and closes each subset's listeners to match its members' verdicts.
+    /// Opens and closes the listeners of each instance subset to match its instances' verdicts (which ports they allow).
     mutating func refreshSubsetListeners(of name: WorkloadName) {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {

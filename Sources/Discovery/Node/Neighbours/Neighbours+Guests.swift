@@ -56,7 +56,8 @@ extension Neighbours {
         let managers: Set<[UInt8]> = Set(delegate.bundle?.roster.managers.map(\.hostKeyID) ?? [])
         return established.filter { neighbour in
             guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
-            // If the roster is empty, try all neighbours, because no statement names the first host while it is the only manager.
+            // If the list of managers is empty, try all neighbours. No manager statement names the domain's first host while that
+            // host is the only manager.
             return (managers.isEmpty || managers.contains(host)) && !delegate.isPeerRemovedFromDomain(link)
         }
     }

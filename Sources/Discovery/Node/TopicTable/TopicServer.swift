@@ -344,7 +344,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    /// Sends the bundle's sequence number if the bundle has manager statements, so that outdated sidecars renew at once.
+    /// Sends the trust bundle's sequence number to `clients`, so that outdated sidecars renew at once. Does nothing unless the
+    /// bundle has manager statements.
     private func sendBundleSequence(to clients: Set<TopicTable.Client>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }

@@ -82,7 +82,7 @@ package final class SharedHostDialer {
         hosts = []
     }
 
-    /// Makes this process's links use the shared workload. Called in a newly forked job of the agent.
+    /// Makes this process's connections to other hosts use the shared workload. Called in a newly forked job of the agent.
     package func prepareForkedJob() {
         releaseWorkload()
         close(requests)

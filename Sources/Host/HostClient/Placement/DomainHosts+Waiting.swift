@@ -17,7 +17,7 @@ extension DomainHosts {
 
     /// How long a command waits before it prints the reason for waiting.
     static let silentMilliseconds = 2_000
-    /// How long the other hosts get to react to an order before their answers are evaluated.
+    /// How long the other hosts get to react to a deployment order before their answers are evaluated.
     private static let answerMilliseconds = 1_500
     /// How long a volume's home host gets to examine the volume again and report the result.
     private static let examinationMilliseconds = 5_000
@@ -93,7 +93,7 @@ extension DomainHosts {
         }
     }
 
-    /// Returns the instances of the newest version, or nil unless each has executed its program.
+    /// Returns the instances of the workload's newest version, or nil if any of them hasn't executed its program.
     private func launchedInstances(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError)
         -> [PlacedInstance]?
     {
@@ -153,12 +153,12 @@ extension DomainHosts {
         return try WaitingWorkload.blockedOnHomeHost(self).first { chain.contains($0.workload) }
     }
 
-    /// Returns a failure that explains why the order of this version is no longer current.
+    /// Returns a failure that explains why the deployment order for `version` is no longer current.
     private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError)
         -> DeploymentOutcome
     {
         var found: (host: String, setback: OrderProblemReport)?
-        // Wait briefly, because the status that gives the reason may arrive just after the replacing order.
+        // Wait briefly, because the host status that gives the reason may arrive just after the new deployment order.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
         ) {

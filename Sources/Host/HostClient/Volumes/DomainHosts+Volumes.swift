@@ -14,20 +14,21 @@ extension VolumeGroup {
     package static let placementAdvice: String =
         "no other host may run it: apply it without --on, or allow more hosts in its hosts: or its constraints"
 
-    /// Returns the volume groups of this host's local orders, which have no home host, and those of the domain.
+    /// Returns the volume groups of the workloads deployed on this host alone, which have no home host, followed by the domain's
+    /// volume groups.
     package static func localAndDomainGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
         try localGroups(paths) + (DomainHosts.connectIfSynced(paths)?.volumeGroups() ?? [])
     }
 
-    /// Returns the volume groups of this host's local orders.
+    /// Returns the volume groups of the workloads deployed on this host alone.
     package static func localGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
         try RunnerClient(paths).map { try DomainHosts(own: $0).volumeGroups() } ?? []
     }
 
-    /// Makes `host` the home host of all members, with an epoch above any that a host has seen.
+    /// Makes `host` the home host of all workloads in the group, with a volume epoch higher than any host has seen.
     ///
-    /// Changes that other commands have made to a member since this group was read are preserved, unless they concern its home
-    /// host or its volumes. A paused member resumes if it was running when the group was read.
+    /// Changes that other commands have made to a workload since this group was read are preserved, unless they concern the
+    /// workload's home host or volumes. A paused workload resumes if it was running when the group was read.
     package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
         let view: DomainVolumeView = try hosts.volumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
@@ -73,7 +74,7 @@ extension DomainHosts {
         return DomainVolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
     }
 
-    /// Returns the volume groups of this scope.
+    /// Returns the volume groups in `scope` (this host or the domain).
     ///
     /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
     package func volumeGroups(
@@ -132,9 +133,9 @@ extension DomainHosts {
         group.members.allSatisfy { mayOperate($0.spec.workload) }
     }
 
-    /// Returns the conflict if orders name different home hosts for a volume.
+    /// Returns the conflict if deployment orders name different home hosts for a volume.
     ///
-    /// - Parameter text: the volume's name, as for `group(withVolume:)`.
+    /// - Parameter text: the volume's name, as for `volumeGroup(withVolume:)`.
     package func homeConflict(of text: String) throws(CommandError) -> VolumeHomeConflict? {
         let works: [PlacedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })

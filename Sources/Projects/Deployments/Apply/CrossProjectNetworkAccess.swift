@@ -53,8 +53,8 @@ package struct CrossProjectNetworkAccess {
         if hasCallers { report = table.text }
     }
 
-    /// Accepts calls from services with disabled profiles, which `mesh run` can start. A service with no other callers accepts
-    /// calls from itself, because its own `mesh run` instances couldn't find it otherwise.
+    /// Makes a service accept calls from the services in disabled profiles, which `mesh run` can start. A service with no other
+    /// callers accepts calls from itself, because instances of it that `mesh run` starts couldn't find the service otherwise.
     private static func acceptOneOffRuns(
         to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
         _ dormant: [String: [WorkloadName]]

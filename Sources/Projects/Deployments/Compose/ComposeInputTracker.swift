@@ -18,7 +18,8 @@ final class ComposeInputTracker: @unchecked Sendable {
     /// The shell's variables, plus those that an exported project supplies in their place.
     var shell: [String: String] = [:]
     var profiles: Set<String> = []
-    /// The files selected by command-line options. Each list comes with the docker compose variable that would select the same files.
+    /// The files selected by command-line options. Each entry has the paths, and the docker compose environment variable that
+    /// would select the same files.
     var choices: [(variable: String, paths: [String], separator: String)] = []
 
     var usesWorkingDirectory: Bool { usedNames.contains("PWD") }

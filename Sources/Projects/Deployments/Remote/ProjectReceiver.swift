@@ -149,8 +149,8 @@ package final class ProjectReceiver {
         try enterProjectDirectory(under: top)
     }
 
-    /// Installs the files that the sender has edited since the last apply. Prints a note instead if no deployed workload was
-    /// applied from `top`.
+    /// Installs the files that the sender has edited since the last `mesh apply`. Prints a note instead if no deployed workload
+    /// was applied from the project's permanent directory.
     package func installEdits(_ paths: MeshPaths) throws {
         guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
             return UserNotices.send(

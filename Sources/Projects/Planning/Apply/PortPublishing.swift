@@ -41,7 +41,7 @@ struct PortPublishing {
         }
         let lines = workload.configuration.publish.filter { $0.callee == nil }
         let name = workload.spec.workload
-        // A spec that was deployed on this host alone already has its ports in `published` instead of its config.
+        // If the spec was already deployed on this host alone, its ports are in `published` rather than in its config.
         let published = lines.isEmpty ? workload.spec.published : lines
         guard !published.isEmpty else { return [workload] }
         let way = lines.isEmpty ? .gateway : publishingMethod(of: workload, lines, after: former)
@@ -71,8 +71,8 @@ struct PortPublishing {
         if former?.published.isEmpty == false { return .gateway }
         let name = workload.spec.workload
         guard isSingle else {
-            // Keep the port relay if the policy allows it but not the gateway, because sidecars of earlier releases check the
-            // policy under the gateway's own name.
+            // Keep the port relay if the policy allows calls from the port relay but not from the gateway, because sidecars of
+            // earlier releases check the policy against the gateway's own name.
             return policyAllows(name.portRelay, name, lines) && !policyAllows(.gateway, name, lines)
                 ? .portRelay : .gateway
         }
@@ -82,7 +82,7 @@ struct PortPublishing {
         {
             return .direct
         }
-        // Open the ports directly if the policy doesn't allow outside clients based on the workload's name alone. A rule may
+        // Open the ports directly unless the workload's name alone is enough for the policy to allow outside clients. A rule may
         // depend on the instance's version or executable, and the gateway knows neither.
         return policyAllows(.outsideClients, name, lines) ? .gateway : .direct
     }

@@ -116,8 +116,8 @@ final class AlertDispatcher {
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.nextMessage(for: receiver, view)
         else { return }
-        // If the receiver was unreachable, this host may have been the disconnected one. So only probe the receiver before
-        // reporting an unconfirmed host loss: the hosts that seemed lost may be reachable again too.
+        // If the receiver was unreachable, this host itself may have been disconnected, and the hosts that seemed lost may be
+        // reachable again. So send only a probe to the receiver before reporting an unconfirmed host loss.
         message.isProbe =
             channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
             && message.incident.end == nil
@@ -148,8 +148,8 @@ final class AlertDispatcher {
                     history.record(
                         .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
                 }
-                // Cap the count while the receiver is unreachable, so that those attempts don't lengthen the backoff after a
-                // later rejection.
+                // Cap the failure count while the receiver is unreachable, so that these attempts don't lengthen the backoff if
+                // the receiver later rejects an alert.
                 channel.failures =
                     failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable

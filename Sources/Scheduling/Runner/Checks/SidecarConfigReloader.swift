@@ -34,8 +34,8 @@ final class SidecarConfigReloader {
             entry.spec.decodedConfiguration?.changedReloadableKeys(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.runningConfiguration(of: process) else { return false }
-        // A launcher that publishes a UDP port itself holds it for as long as it runs. Restart the instance, so that the gateway
-        // can take the port over.
+        // A launcher that publishes a UDP port directly holds the port until the launcher exits. Restart the instance, so that
+        // the gateway can take the port over.
         if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {

@@ -14,7 +14,8 @@ extension InstanceSupervisor {
         var tryEndsAt: MonotonicTime?
         /// Whether the launcher is being stopped because its deadline has passed.
         var isLate = false
-        /// Whether no attempt has begun on this host, so that the domain's run record decides whether one starts.
+        /// Whether this host has yet to begin an attempt. While true, the domain's record of the job's run decides whether an
+        /// attempt starts.
         var followsDomain = true
         var wasEndedByShutdown = false
 
@@ -44,10 +45,10 @@ extension InstanceSupervisor {
         return orders
     }
 
-    /// Applies the domain's run record to an instance that hasn't started on this host.
+    /// Applies the domain's record of a job's run to an instance that hasn't started on this host.
     ///
     /// - Parameter age: the time since the run's first attempt.
-    /// - Returns: the run's final result if the instance has just taken it over from the record, and otherwise nil.
+    /// - Returns: the run's final result if this call copied that result from the record to the instance, and otherwise nil.
     mutating func applyRunRecord(
         _ record: JobRunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
     ) -> LauncherExitResult? {
@@ -145,7 +146,8 @@ extension InstanceSupervisor.SupervisedInstance {
 }
 
 extension LauncherExitResult {
-    /// Converts a run record into its result. Returns nil if the run is still open and may be started.
+    /// Creates the exit result from the record of a job's run. Returns nil if the record's state is `open`, which means that the
+    /// run may still be started.
     fileprivate init?(_ record: JobRunRecord) {
         switch record.state {
         case .open: return nil

@@ -135,8 +135,8 @@ extension Runner {
         return supervisor.lasting.insert(process).inserted
     }
 
-    /// Restarts instances that read a volume's frozen files after the real volume has moved to this host, because a running
-    /// program keeps its old mount.
+    /// Restarts the instances that read a frozen snapshot of a volume, once the volume itself has moved to this host. A running
+    /// program would otherwise keep its old mount.
     private func restartVolumeSnapshotReaders(_ placing: PlacementContext, at now: MonotonicTime) {
         placing.frozenReaders.removeReadersOfArrivedVolumes(placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
@@ -179,7 +179,7 @@ extension Runner {
         }
     }
 
-    /// Applies a new order to the instances that need no restart for it.
+    /// Applies a workload's new deployment order to the instances that can adopt it without a restart.
     private func updateInstancesWithoutRestart(
         _ name: WorkloadName, _ placing: PlacementContext, at now: MonotonicTime
     ) {
@@ -241,7 +241,7 @@ extension Runner {
     func stopInstance(
         _ entry: InstanceSupervisor.SupervisedInstance, keepsRecord isStop: Bool, at now: MonotonicTime
     ) {
-        // Save the stop first, so that the next runner finishes it if this one exits before the program does.
+        // Save the stop request first, so that the next runner completes the stop if this runner exits before the program does.
         try? files.forInstance(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
         performSupervisorActions(
             isStop
@@ -291,7 +291,8 @@ extension Runner {
 }
 
 extension InstanceSupervisor.SupervisedInstance {
-    /// Returns whether the instance runs with the order's restart counter `turn`, which means that no restart has been requested since.
+    /// Returns whether the instance runs with the deployment order's restart counter `turn`. If so, no restart has been requested
+    /// since the instance started.
     fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
         spec.versionHash(restartCount: turn) == placement.version
     }

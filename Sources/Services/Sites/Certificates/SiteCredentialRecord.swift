@@ -1,4 +1,4 @@
-// A record that the hosts of a domain share about their sites. Of two records with one id, the higher rank wins.
+// A record about HTTPS sites that the hosts of a domain share. If two records have the same ID, the one with the higher `rank` wins.
 
 import Primitives
 
@@ -23,9 +23,10 @@ package struct SiteCredentialRecord: Equatable {
     /// The private key, in PEM format like `certificate`.
     package var key = ""
     package var certificate = ""
-    /// The account's thumbprint, a certificate's ACME directory, or the hash of the settings that an attempt used.
+    /// Depends on `kind`: the thumbprint for an account, the ACME directory for a certificate, or the hash of the settings used
+    /// for an attempt.
     var source = ""
-    /// The start of the certificate's validity, which lasts until `end`. For an attempt, `end` is when the authority permits a retry.
+    /// The certificate is valid from `begin` to `end`. In an `attempt` record, `end` is when the certificate authority permits a retry.
     var begin = 0
     var end = 0
     /// The number of consecutive failures. `what` and `fix` describe the last failure.

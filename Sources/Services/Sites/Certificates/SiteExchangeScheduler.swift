@@ -67,7 +67,7 @@ struct SiteExchangeScheduler {
     private static let timeoutMilliseconds = 12_000
 
     private var peers: [String: Peer] = [:]
-    /// The time of the last request for a new round. Hosts whose last exchange began before it are due for another.
+    /// When a new round of exchanges was last requested. A host whose last exchange began before this time is due for another exchange.
     private var dueSince = 0
 
     var isBusy: Bool { peers.values.contains { $0.job != nil } }

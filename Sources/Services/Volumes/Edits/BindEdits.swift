@@ -103,7 +103,8 @@ package struct BindEdits {
         try updateListing(all.filter { !databases.contains($0.path) })
     }
 
-    /// Resolves in favor of the service each file whose edit is blocked, or that differs without having been edited.
+    /// Resolves conflicts by keeping the service's version. This covers files whose edit is blocked, and unedited files that
+    /// differ from the home host's.
     ///
     /// - Returns: the paths of these files.
     package func discardBlockedEdits() throws -> [String] {
@@ -112,7 +113,8 @@ package struct BindEdits {
         let all: [FileEdits.Edit] = edits.edits + FileEdits(comparing: differing, in: current).edits
         let review: EditReview = try reviewOnHomeHost(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
-        // The first resolution creates the listing, so it must also record the files that the home host already has.
+        // The first conflict resolution creates the baseline listing, so the listing must also include the files that the home
+        // host already has.
         try updateListing(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
         return blocked.sorted()
     }
@@ -162,7 +164,7 @@ package struct BindEdits {
         guard isFirst else { return review }
         let unchanged = Set(review.unchanged)
         edits.edits.removeAll { unchanged.contains($0.path) }
-        // Treat even a file that the home host lacks as a conflict, because the service may have deleted it.
+        // Treat a file as a conflict even if the home host lacks it, because the service may have deleted the file.
         let others = Set(review.databases + review.openFiles)
         let conflicts = Set(review.conflicts)
         review.conflicts = edits.edits.filter {

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 package struct ProjectArchiveStore {
-    /// How long an unreferenced archive is retained, because an archive arrives before the order that refers to it.
+    /// How long an unreferenced archive is retained. An archive arrives before the deployment order that refers to it.
     private static let graceSeconds = 300
     private let paths: MeshPaths
 
@@ -70,7 +70,7 @@ package struct ProjectArchiveStore {
         try removeTree(draft)
     }
 
-    /// The specs that may refer to archives: those of current and previous orders, and those of this host's instances.
+    /// The specs that may refer to archives: the specs of current and previous deployment orders, and of this host's instances.
     package var specs: [WorkloadSpec] {
         StoredOrders.currentAndPreviousSpecs(in: paths)
             + FileBytes.entryNames(inDirectory: paths.managedDirectory).flatMap { namespace in
@@ -83,8 +83,8 @@ package struct ProjectArchiveStore {
 
     /// Removes the archives that no spec refers to.
     ///
-    /// - Parameter ended: specs that were just replaced or removed. Their archives get no grace period, because they aren't
-    ///   awaiting an order.
+    /// - Parameter ended: specs that were just replaced or removed. The archives of these specs get no grace period, because they
+    ///   aren't waiting for a deployment order to arrive.
     package func removeUnreferencedArchives(endedSpecs ended: [WorkloadSpec] = []) {
         let names: [String] = FileBytes.entryNames(inDirectory: paths.projectsDirectory)
         guard !names.isEmpty else { return }

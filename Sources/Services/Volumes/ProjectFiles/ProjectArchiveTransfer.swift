@@ -90,7 +90,7 @@ package struct ProjectArchiveTransfer {
         }
     }
 
-    /// Fetches the missing archives of all orders, except those that this host isn't authorized to have.
+    /// Fetches the missing archives of all deployment orders, except the archives that this host isn't authorized to have.
     package func fetchMissingArchives() throws {
         let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archiveDigests))
         let specs: [WorkloadSpec] = store.specs
@@ -99,7 +99,7 @@ package struct ProjectArchiveTransfer {
             specs.filter { domain?.mayOperate($0.workload) != true }.compactMap(\.appliedSource?.digest))
         let missing: Set<String> = try fetchArchives(
             Set(specs.flatMap(\.archiveDigests)).subtracting(foreign))
-        // Fail only for the archives of current orders, because nothing waits for those of previous orders.
+        // Fail only if a current deployment order lacks an archive, because nothing waits for the archives of previous orders.
         guard let digest = missing.intersection(standing).min() else { return }
         throw CommandError(
             "no reachable host provided the project files \(digest.prefix(12))",

@@ -72,14 +72,15 @@ extension ReplicatedStore {
     }
 
     mutating func makeDeltaDraft(at now: Now) -> DeltaDraft {
-        // No other draft may be open, because two changes would then get the same dot (id).
+        // No other draft may be open, because two changes would then get the same dot (change ID).
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
         var draft = DeltaDraft(from: seen[0] + 1, time: clock.nextTimestamp(at: now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
-    /// Updates or drops the pending keyspace corrections for a value that has changed again.
+    /// Updates or drops the pending corrections (writes that align the keyspace with the store) for the values that `mutation`
+    /// has changed again.
     private mutating func updateKeyspaceCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
@@ -112,8 +113,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Writes this replica's first change, if it has none yet. Without a change, this replica would be in no log, and replicas
-    /// that have only heard of it couldn't wait for it.
+    /// Writes a no-op change if this replica has made no change yet. Without a change, this replica would appear in no log, and
+    /// replicas that know of it only indirectly couldn't wait for it.
     package mutating func writeFirstChange(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return writeNoOp(at: now)
@@ -126,7 +127,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Writes a seal operation for each dot, which declares it the last change of its replica.
+    /// Writes a seal operation for each dot (change ID) in `seals`. A seal declares that change to be the last one of the replica
+    /// that made it.
     mutating func commitSeals(_ seals: [Dot], at now: Now) -> Delta? {
         var draft = makeDeltaDraft(at: now)
         for dot in seals {
@@ -163,7 +165,7 @@ extension ReplicatedStore {
         var strings = CompactWriter()
         var stringCount = 0
         var operations: [CRDTOperation] = []
-        /// Whether an operation may refer to other replicas.
+        /// Whether any operation in the draft may refer to other replicas.
         var namesOthers = false
 
         mutating func appendSetString(_ key: ByteString, isFresh: Bool, _ value: ByteString) {
@@ -316,7 +318,8 @@ extension ReplicatedStore {
             &draft)
     }
 
-    /// Returns whether the replica that set an expiry is another live replica, which is then responsible for the deletion.
+    /// Returns whether the replica at `index`, which set a key's expiry, is another live replica. If so, that replica is
+    /// responsible for deleting the key.
     private func isOtherLiveReplica(_ index: Int) -> Bool {
         let owner = replicas.names[index]
         return owner != replica && !owner.isEarlierEpoch(of: replica) && isLive(replicaAt: index)

@@ -233,7 +233,8 @@ extension Keyspace {
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
         record(object.removalCountersMutation(of: mutationKey(key)))
-        // Clean up the records left over when one replica acknowledged an entry while another removed it.
+        // Remove the acknowledgement records that remain when one replica acknowledged an entry while another replica removed the
+        // entry.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
                 removeAcknowledgementRecord(id, StreamGroupContext(key: key, stream: object, group: group))

@@ -67,7 +67,7 @@ extension StateServer {
             let ready = keyspace.ready
             keyspace.ready = []
             for (database, key) in ready {
-                // The number of clients woken so far, by the consumer group that they read with.
+                // The number of clients woken so far, keyed by consumer group.
                 var asked: [ByteString?: Int] = [:]
                 let line = keyspace.databases[database].waiting[key] ?? []
                 for id in line {
