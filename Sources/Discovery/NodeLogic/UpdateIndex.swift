@@ -10,7 +10,7 @@ struct UpdateIndex: Sendable {
         case end(InstanceID)
     }
 
-    /// The gossip state. While the domain is large, it sends only update ids on some links.
+    /// The gossip state. While the domain is large, the node sends some neighbours only the ids of updates.
     var gossip = Gossip(isSparing: false, hurries: true)
     /// The union of all hosts' topics, as far as this node knows. In a large domain, every host stores the announcements on them.
     var listened = HostTopicFilter()
@@ -53,7 +53,8 @@ struct UpdateIndex: Sendable {
 extension Limits {
     /// The maximum number of update ids in the index: twice the number of updates that a node can store.
     static let updateSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
-    /// Hysteresis: gossip by ids begins above `hostsAllConnected` hosts, and ends this many below it.
+    /// The hysteresis margin, in hosts. Gossip by update ids begins when the host count exceeds `hostsAllConnected`, and ends
+    /// when the count falls to `hostsAllConnected` minus this margin.
     static let hostsSparedLess = 4
     /// A neighbour's rate limit for requesting updates: the burst (as many updates as can exist), and the refill per second.
     static let updatesAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum

@@ -5,7 +5,7 @@ import SystemIO
 import Workloads
 
 struct SlowStartDiagnosis {
-    /// The part that the launch is waiting for.
+    /// The component whose startup the launcher is waiting for.
     enum StartupPhase: String {
         case sidecar = "mesh-sidecar"
         case network = "the program's network"

@@ -79,8 +79,7 @@ struct Check: Command {
         guard !all, isatty(STDOUT_FILENO) == 1 else {
             return CommandOutput(text: Check.tableText(findings), exitCode: exitCode)
         }
-        // Of the `ok` rows about losing a host, show only those for services with volumes, because other services simply restart
-        // elsewhere.
+        // Show an `ok` row of the host-loss forecast only if its service has volumes, because other services simply restart elsewhere.
         let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
         let shown: [Finding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs

@@ -159,7 +159,8 @@ private struct ProjectEjector {
         var open: [(volume: EjectedVolume, isReplaced: Bool)] = []
         for volume in project.volumes {
             var state = try engine.copyState(of: volume)
-            // Treat the copy as outdated while the project is running, because programs write to their volumes when they stop.
+            // While the project is running, treat docker's copy of the volume as outdated, because programs write to their
+            // volumes when they stop.
             if state == .current, project.isRunning { state = .other }
             guard state != .current else {
                 steps.append(

@@ -125,7 +125,7 @@ final class DomainUpgrade {
         try printProgress("upgraded: \(done.sorted().joined(separator: ", "))")
     }
 
-    /// Upgrades one host. Returns the number of strong state leaders on it that haven't been upgraded yet.
+    /// Upgrades one host. Returns how many of the host's leaders of strongly consistent state stores haven't been upgraded yet.
     private func upgradeHost(_ host: String, files: [ReleaseFile], includingLeaders takesLeaders: Bool) throws
         -> Int
     {

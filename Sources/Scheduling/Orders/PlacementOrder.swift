@@ -44,8 +44,8 @@ package struct PlacementOrder: Hashable, Sendable {
     /// which may have been months ahead.
     package var hostRun: UInt64?
 
-    /// For an order that removes a lost host, the cutoff in milliseconds since 1970. The removal applies to that host's runners
-    /// that started up to this time.
+    /// For an order that removes a lost host, the cutoff in milliseconds since 1970. The removal applies to any runner of the
+    /// lost host that started at or before the cutoff.
     package var lostHostCutoffMilliseconds: UInt64 {
         max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0)
     }
@@ -113,7 +113,8 @@ package struct PlacementOrder: Hashable, Sendable {
         (current?.subject.digest ?? 0) == digest
     }
 
-    /// Returns whether this order replaces a different spec in `other`, which another host issued without this order's author knowing.
+    /// Returns whether this order overwrites a concurrent change: `other` has a different spec, was issued on another host, and
+    /// was unknown to this order's author.
     package func overwritesUnseenChange(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, hasDifferentSpec(from: other)
         else {
@@ -251,7 +252,8 @@ extension PlacementOrder {
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
         for certificate in [root, certificate] {
-            // A redacted order (outline) is exempt from `notBefore`, because it may be signed long after the order by a newer key.
+            // A redacted order (outline) is exempt from `notBefore`, because a newer key may sign the outline long after the
+            // original order was issued.
             guard issuedAt >= certificate.notBefore || spec?.isOutline == true,
                 issuedAt < certificate.notAfter
             else { throw .outOfTime }
@@ -260,7 +262,7 @@ extension PlacementOrder {
             switch subject {
             case .run(let spec, _, _): certificate.contents.names.contains { $0.matches(spec.workload) }
             case .remove(let name): certificate.contents.names.contains { $0.matches(name) }
-            // Only a key that may place every workload may give orders about hosts.
+            // A key may sign orders about hosts only if its certificate permits deploying every workload.
             case .host: certificate.contents.names.contains(IdentityPattern(namespace: .any, name: .any))
             }
         guard isPermitted else { throw .notPermitted }
@@ -366,6 +368,7 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
 }
 
 extension Limits {
-    /// How long after an order its new version is on trial, during which its fallback order may be activated.
+    /// The length of a new version's trial period, counted from its deployment order. During the trial, the fallback order for
+    /// the previous spec may be activated.
     package static let trialDuration = MonotonicTime.Duration.seconds(600)
 }

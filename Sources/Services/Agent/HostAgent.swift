@@ -175,8 +175,8 @@ final class HostAgent {
         for job in volumes.desiredJobs(for: groups, domain, view) { startIfDue(job) }
         host = ownName ?? ""
         guard let domain, let ownName, let hosts = view?.hosts else { return }
-        // The job's key includes a hash of the orders and assignments, so a change skips the delay between
-        // runs.
+        // The job's key includes a hash of the deployment orders and instance assignments. When either changes, the job therefore
+        // runs without the usual delay between runs.
         var hasher = Hasher()
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
@@ -189,8 +189,8 @@ final class HostAgent {
         if socket == nil, hosts.count > 1 {
             socket = try HostAgentSocketProvider(listeningAs: ownName, paths)
         }
-        // Add this host's refusals to the hash. They change when a sealed order becomes decryptable, and that must also trigger a
-        // fetch.
+        // Add this host's workload refusals to the hash. The refusals change when this host becomes able to decrypt an encrypted
+        // (sealed) deployment order, which must also trigger a fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
         startIfDue("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             ProjectArchiveStore(paths).removeUnreferencedArchives()

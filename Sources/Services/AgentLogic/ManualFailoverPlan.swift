@@ -73,8 +73,8 @@ package struct ManualFailoverPlan {
             && view.status(of: home)?.details.lineages != nil
     }
 
-    /// Returns whether the user must confirm. A host that reaches only a minority is probably partitioned itself, while the
-    /// service still runs on its home host.
+    /// Returns whether the user must confirm the failover. If this host reaches only a minority of the hosts, it is probably the
+    /// partitioned one, and the service is still running on its home host.
     package func needsConfirmation(knownHosts hosts: [HostStatusAndLiveness]) -> Bool {
         hosts.isMinorityAlive && data?.held != nil
     }

@@ -22,13 +22,14 @@ package struct RankedVolumeCopies {
         package let standing: HostAvailability
         /// When the data was last in use, in seconds since 1970; nil if that is unknown.
         package let usedAt: Int?
-        /// The data's epoch; nil for a volume that no order has claimed, such as a restored one, which is ranked by its time alone.
+        /// The data's epoch. Nil for a volume that no deployment order has claimed, such as a restored volume. Such a volume is
+        /// ranked by its time alone.
         var epoch: UInt64?
         /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
         package var held: VolumeRecord?
         /// Whether the volumes were created from a copy and haven't been used since. The move or takeover may have been interrupted.
         var isAdopted = false
-        /// The lineage IDs of the volumes that `VolumeStartCheck` hasn't blocked.
+        /// The lineage IDs (random IDs that identify a volume's data) of the volumes that `VolumeStartCheck` hasn't blocked.
         var ids: Set<UInt64> = []
         /// The volumes that the services have gained since the copy was made. They would start empty.
         package var lacking: [String] = []
@@ -37,7 +38,7 @@ package struct RankedVolumeCopies {
     }
 
     package let all: [Copy]
-    /// The copies that lack a volume, newest first. Only a user may choose them.
+    /// The incomplete copies, which lack at least one of the volumes, newest first. Only a user may choose such a copy.
     private let partial: [Copy]
     private let now: Int
 
@@ -59,8 +60,8 @@ package struct RankedVolumeCopies {
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
             let records: [VolumeLineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
-            // Include the lineage's epoch, because a service's first start sets it immediately. The volume record gets the epoch
-            // some seconds later, and only if the order is still current.
+            // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
+            // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
             let started: UInt64 =
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
@@ -73,8 +74,8 @@ package struct RankedVolumeCopies {
             var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
-            // Adoption removes the copy that it uses. A remaining copy of the same lineage is therefore newer, or the adoption
-            // was interrupted between two volumes. In both cases, ignore the adopted volumes.
+            // Adoption (turning a copy into volumes) removes the copy. If a copy with the same lineage ID remains, then either
+            // that copy is newer, or the adoption was interrupted between two volumes. In both cases, ignore the adopted volumes.
             let isUnfinished: Bool = hostStatus.details.volumeCopies(containing: volumes).contains { held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
             }
@@ -114,10 +115,11 @@ package struct RankedVolumeCopies {
         self.now = now
     }
 
-    /// Returns a copy's epoch, including that of its lineages, because `mesh volume accept` and a restore give the data a later
-    /// epoch than its order has.
+    /// Returns the highest epoch of a copy and of its volumes' lineages (version histories). The lineages count because `mesh
+    /// volume accept` and a restore give the data a later epoch than its deployment order has.
     private static func effectiveEpoch(of copy: VolumeRecord, allCopies all: [VolumeRecord]) -> UInt64 {
-        // A 0.2.0 host stores no lineages, so use those of earlier copies from the same home host.
+        // A host of release 0.2.0 stores no lineages. For a copy without lineages, use the lineages of earlier copies from the
+        // same home host.
         let known: [VolumeRecord] =
             copy.lineages.isEmpty
             ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
@@ -126,8 +128,9 @@ package struct RankedVolumeCopies {
     }
 
     private static func sortedNewestFirst(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {
-        // Cap the epoch of other hosts' volumes that are older than the home host's last copy. A service that was reapplied while
-        // its previous home host was unresponsive continues in an earlier epoch than those stale volumes have.
+        // If another host's volumes were last used before the home host's last copy was made, cap their epoch at the copy's
+        // epoch. Such stale volumes can have the later epoch: a service that was reapplied while its previous home host was
+        // unresponsive continues in an earlier one.
         let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
         func epoch(of copy: Copy) -> UInt64? {
             guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
@@ -171,7 +174,8 @@ package struct RankedVolumeCopies {
         all.contains { $0.isAdopted && $0.host != host }
     }
 
-    /// Returns the data that a user may accept instead of that on `host`: the newest complete copy, or else one that lacks a volume.
+    /// Returns the data that a user may accept in place of the data on `host`: the newest complete copy on another live host, or
+    /// else a copy that lacks a volume.
     package func bestAcceptableCopy(excludingHost host: String) -> Copy? {
         newestOnLiveHost(excluding: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }

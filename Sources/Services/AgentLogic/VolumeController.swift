@@ -14,24 +14,27 @@ import Workloads
 
 package struct VolumeJob: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// The lease has expired: the host with the newest data adopts its copy, and a new order makes it the home host.
+        /// The home host's lease has expired. The host with the newest data turns its copy into volumes, and a new deployment
+        /// order makes that host the home host.
         case takeOver(by: String)
-        /// Rewrite the order to name `home`. This is needed if the order's epoch is older than that of the data on `home` or of
-        /// the voters' promise, or if `HomeConflictResolver` has chosen `home`.
+        /// Rewrite the deployment order so that `home` is the home host. This is needed if `HomeConflictResolver` has chosen
+        /// `home`, or if the order's epoch is older than the epoch of the data on `home` or the epoch that the lease's voters
+        /// have promised.
         case repair(home: String)
-        /// Give these members new group keys (`SnapshotGroupPlanner`).
+        /// Give these services new group keys, which determine the services that share snapshots (see `SnapshotGroupPlanner`).
         case regroup([WorkloadName: String])
-        /// Examine the home host's volumes, which lack a lineage or the order's epoch.
+        /// Examine the home host's volumes, because they don't yet have a lineage (identity and version history) or the
+        /// deployment order's epoch.
         case examine
-        /// Send a snapshot to the first of these hosts that accept it, until the data exists `count` times.
+        /// Send a snapshot to these hosts in turn, skipping hosts that don't accept it, until the data exists `count` times.
         case renewCopies(count: Int, among: [String])
         case sendLog(to: String, server: Int32)
         /// Remove the last snapshot and the copies of a group that no longer requests copies.
         case dropCopies
-        /// Delete these volumes or set them aside, because the group now runs on another host.
+        /// Delete these volumes or keep them under another name (set them aside), because the group now runs on another host.
         case retire([String])
-        /// Set aside these volumes, given with their lineage IDs. They were restored here, but their services have continued with
-        /// the home host's data.
+        /// Keep these volumes under another name (set them aside). Each value is the volume's lineage ID. The volumes were
+        /// restored on this host, but their services have continued with the home host's data.
         case abandonRestore([String: UInt64])
         case backUp(revision: String)
     }
@@ -83,8 +86,8 @@ package struct VolumeController {
         package var written: Set<String> = []
         /// The workloads for which this host has an operator's key.
         package var operated: Set<WorkloadName> = []
-        /// The groups, identified by their volumes, whose last snapshot was sent to a new home host (`moved`) or is ten minutes
-        /// old (`staleSnapshots`).
+        /// `moved` holds the groups whose last snapshot was sent to a new home host, and `staleSnapshots` the groups whose last
+        /// snapshot is ten minutes old. Each group is identified by its volumes.
         package var moved: Set<[String]> = []
         package var staleSnapshots: Set<[String]> = []
         /// The process ID of the PostgreSQL server that writes to each group's volumes, keyed by those volumes.
@@ -101,11 +104,12 @@ package struct VolumeController {
 
     /// The interval between copies: a little less than a minute, so that a copy is rarely older than a minute.
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
-    /// The delay that staggers the hosts that could write the same order, in seconds per host.
+    /// The length of each host's turn, in seconds. Hosts that could write the same deployment order take turns instead of acting
+    /// at once.
     private static let turnSeconds: UInt64 = 4
-    /// How long a new home host waits for the service's first start before it examines adopted volumes. Examination gives them
-    /// the new epoch. If a later order kept the service on its previous home host, these unused volumes would then outrank that
-    /// host's writes.
+    /// How long a new home host waits for the service's first start before it examines volumes that were created from a copy.
+    /// Examination gives the volumes the new epoch. That is harmful if a later deployment order keeps the service on its previous
+    /// home host: the unused volumes would rank as newer than that host's writes.
     private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
     /// The time at which each delayed job first became due. Delayed jobs change a group's home host or keys, or examine newly
@@ -208,8 +212,9 @@ package struct VolumeController {
             ? nil : .regroup(changes)
     }
 
-    /// Returns whether the services of `rest` have moved to another host with the group's volumes. Each service has its own
-    /// order, so a change of the home host may be interrupted between two of them, or be partly undone by a stale order.
+    /// Returns whether the services of `rest` have moved to another host and taken the volumes of `group` along. Each service has
+    /// its own deployment order. A change of the home host may therefore be interrupted between two services, or be partly undone
+    /// by a stale order.
     private static func hasMovedAway(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: DomainVolumeView)
         -> Bool
     {
@@ -224,8 +229,8 @@ package struct VolumeController {
             return record.chosenOver.map { $0 >= group.epoch }
                 ?? (record.lineage?.point.epoch ?? 0 > group.epoch)
         }
-        // Compare lineage IDs, because earlier releases created unrelated volumes of the same name, which stay separate until a
-        // user decides.
+        // Compare lineage IDs, which identify a volume's data, because earlier releases created unrelated volumes of the same
+        // name. Such volumes stay separate until a user decides.
         return group.volumes.contains { volume in
             guard rest.volumes.contains(volume) || wasVolumeMovedAlong(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
@@ -237,7 +242,7 @@ package struct VolumeController {
         }
     }
 
-    /// Returns how long a change must be due before this host makes it. Operator hosts act one after another.
+    /// Returns how long a job must have been due before this host runs it. The delays make the operator hosts act one after another.
     private static func staggerDelay(for kind: VolumeJob.Kind, _ view: DomainVolumeView)
         -> MonotonicTime.Duration
     {
@@ -246,11 +251,13 @@ package struct VolumeController {
         if case .takeOver(let successor) = kind {
             operators = operators.filter { $0 == successor } + operators.filter { $0 != successor }
         } else {
-            // Delay even the first operator host by one turn, because a status may arrive before the order that explains it.
+            // Delay even the first operator host by one turn, because a host status may arrive before the deployment order that
+            // explains the status.
             operators.insert("", at: 0)
         }
         var turns: Int = operators.firstIndex(of: view.list.host) ?? operators.count
-        // Delay the removal of a group key, because a member with a stale order is recognized by that key and must be repaired first.
+        // Delay the removal of a snapshot group's key. The key identifies any member that still has a stale deployment order, and
+        // that order must be repaired first.
         if case .regroup(let keys) = kind, keys.values.contains("") { turns += operators.count + 2 }
         return .seconds(UInt64(turns) * turnSeconds)
     }
@@ -272,8 +279,8 @@ package struct VolumeController {
         let isUnexamined: Bool =
             here.contains { (local.epoch(of: $0) ?? 0) < group.epoch || local.epoch(of: $0) == nil }
             || group.dataVolumes.contains { here.contains($0) && local.lineages[$0]?.isMade != true }
-        // A home host with a blocked volume neither sends nor drops copies. Only stopped services are examined here; the runner
-        // retries the others.
+        // A home host with a blocked volume neither sends nor drops copies. Examine the volumes only if all the group's services
+        // are stopped; the runner retries services that should be running.
         guard !isHeld else { return group.members.allSatisfy(\.isStopped) ? [.examine] : [] }
         guard !here.isEmpty, let own = view.status(of: group.home) else { return [] }
         var jobs: [VolumeJob.Kind] = isUnexamined ? [.examine] : []
@@ -308,18 +315,19 @@ package struct VolumeController {
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.volumeRecord(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
-        // Retain the volumes until the lease's voters accept the order. Until then, the order may be rewritten to make this host
-        // the home again.
+        // Retain the volumes until the lease's voters accept the new deployment order. Until then, the order may be rewritten to
+        // make this host the home host again.
         guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
-        // After a move, retain the volumes as the second copy until a newer copy exists.
+        // After a move, retain this host's old volumes as the second copy of the data, until some host has a copy from the
+        // current epoch.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.volumeCopies(containing: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
     }
 
-    /// Returns a job that sets aside data from a restore that was interrupted before its order was sent. That data would
-    /// otherwise outrank the copies at the next failover.
+    /// Returns a job that sets aside (renames) restored volumes if the restore was interrupted before it sent its deployment
+    /// order. At the next failover, those volumes would otherwise rank as newer than the copies.
     private static func abandonedRestoreJobs(
         in group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState
     )

@@ -16,11 +16,11 @@ package struct VolumeMoveController {
         /// The target checks that it can run the group, and fetches the images.
         case prepare
         case send(isLast: Bool)
-        /// The home host receives the orders that would restart the group, and then the group is stopped (`ServicePause`).
+        /// Give the home host the deployment orders that would restart the group, and then stop the group (see `ServicePause`).
         case stop(VolumeGroup)
         /// Wait, because the group's programs haven't exited yet.
         case wait
-        /// The target turns the copy from the final pass into volumes.
+        /// The target host turns the copy that it received in the final pass into volumes.
         case adopt
         case returnToOrigin
         /// The group is restarted on its current home host.
@@ -43,7 +43,7 @@ package struct VolumeMoveController {
     /// How long to wait for the programs to exit, in addition to their own stop timeout.
     private static let endingDuration = MonotonicTime.Duration.seconds(30)
 
-    /// The group with its orders from before the stop.
+    /// The group being moved, with the deployment orders that it had before the move stopped it.
     private var group: VolumeGroup
     private let target: String
     private let returns: Bool
@@ -54,7 +54,8 @@ package struct VolumeMoveController {
     /// Whether the group must be restarted on its old host if the move fails now.
     package private(set) var resumesAfterFailure = false
 
-    /// - Parameter returns: whether bind mounts that originated on the target replace their original directories there.
+    /// - Parameter returns: whether the data of bind mounts that originated on the target host is moved back to its original
+    ///   paths, replacing the directories there.
     package init(_ group: VolumeGroup, to target: String, returns: Bool) {
         self.group = group
         self.target = target
@@ -63,7 +64,7 @@ package struct VolumeMoveController {
 
     /// Returns the next step, or nil once the move is complete. Call this after the previous step has succeeded.
     ///
-    /// - Parameter groups: the groups according to the current orders.
+    /// - Parameter groups: the volume groups according to the current deployment orders.
     package mutating func nextStep(_ groups: [VolumeGroup], _ view: DomainVolumeView, at now: MonotonicTime)
         throws(Failure) -> Step?
     {
@@ -79,8 +80,8 @@ package struct VolumeMoveController {
                 isShort || passes == VolumeMoveController.passesMaximum
                 ? try makeStopStep(currentGroups: groups) : .send(isLast: false)
         case .wait? where (try? unchangedGroup(in: groups))?.members.allSatisfy(\.isStopped) == false:
-            // Abort, because another command has restarted the group. Any later stop would be that command's, and it could
-            // restart the group again while this move sets the new home host.
+            // Abort, because another command has restarted the group. If the group stopped again later, the other command would
+            // have stopped it, and could restart it while this move sets the new home host.
             throw .started
         case .stop?, .wait?:
             step =
@@ -134,7 +135,8 @@ package struct VolumeMoveController {
 // MARK: - Choosing the target of a move
 
 extension VolumeGroup {
-    /// Returns the hosts that a drain tries, best first, or nil if a disruption budget allows no instance to be missing.
+    /// Returns the hosts to which a drain may move this group, best first. Returns nil if a member's disruption budget allows no
+    /// instance to be unavailable.
     package func drainTargets(_ view: DomainVolumeView) -> [String]? {
         guard
             !members.contains(where: {
@@ -144,7 +146,7 @@ extension VolumeGroup {
         return copyCandidateHosts(in: view.hosts).filter { view.status(of: $0)?.duty == .open }
     }
 
-    /// Returns whether `host` is the origin of a bind mount whose data isn't currently at its original path.
+    /// Returns whether a bind mount's data originated on `host` and isn't currently at its original path there.
     package func isReturnToOrigin(to host: HostStatus) -> Bool {
         mounts.contains { mount in
             mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false

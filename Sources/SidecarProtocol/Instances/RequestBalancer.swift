@@ -28,7 +28,8 @@ package struct RequestBalancer {
         case request
         /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
-        /// A request on a connection that already uses these instances. Using another instance would mean giving up one of them.
+        /// A request on a connection that already uses these instances. To use another instance, the connection would have to
+        /// give up one of its current instances.
         case requestNear([LinkID], connections: Int)
     }
 
@@ -142,8 +143,8 @@ package struct RequestBalancer {
         guard let staying = own.min(by: { members[$0].turn < members[$1].turn }) else {
             return nextRoundRobinIndex(among: eligible, byConnections: true, at: now)
         }
-        // Move this connection to an instance that has had no request for eight rounds of all connections. The factor is 16
-        // because each request advances `sequence` twice.
+        // Move this connection to an idle instance that has received none of the last 8 × `connections` requests. The factor
+        // below is 16 because each request advances `sequence` twice.
         let isStarved: Bool =
             members[due].load == 0 && sequence - members[due].turn > 16 * UInt64(connections)
         return isStarved ? due : staying

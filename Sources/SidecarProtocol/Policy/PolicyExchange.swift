@@ -152,7 +152,8 @@ extension PolicyExchange {
         return receive(beacon: beacon.bytes, from: beacon.peer, at: now)
     }
 
-    /// Starts a grace period of one lease, for when the current policy is the first to require beacons.
+    /// Starts a grace period as long as one lease. The period applies if the current policy is the first to require beacons
+    /// (signed policy heartbeats).
     package mutating func startFreshnessGracePeriod(at now: MonotonicTime) {
         freshness.startGracePeriod(at: now)
     }

@@ -7,7 +7,7 @@ import Workloads
 package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     package let description: String
 
-    /// The parties and the rule of a refusal, as records give them.
+    /// A refused attempt as described by its flow record: the source, the destination and the rule.
     package struct Refusal {
         package var rule: String
         package var direction: FlowDirection
@@ -138,7 +138,8 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return adviceToAddSettings(lines, to: name) }
         guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
-        // Mention the other ports, because the first entry in `serves` turns off port discovery.
+        // Mention the other ports, because once `serves` has an entry, the callee no longer automatically serves the ports on
+        // which it listens.
         let others = callee.serves.isEmpty ? " and its other ports" : ""
         return "\(name.name) serves the ports it listens on, but wasn't listening on \(port) at the time; a"
             + " port bound only to 127.0.0.1 needs --serve \(refusal.portSpecifier)\(others)"

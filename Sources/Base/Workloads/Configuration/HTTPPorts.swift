@@ -189,8 +189,8 @@ extension ConfigurationKey {
 
 // MARK: - Canonical form
 
-// Earlier releases skip unknown keys, but check the length of these arrays. They therefore reject a config with HTTP ports,
-// instead of running it without its request rules.
+// Earlier releases skip unknown keys, but check the length of the arrays encoded below. The HTTP settings lengthen these arrays,
+// so earlier releases reject a config with HTTP ports instead of running it without its request rules.
 
 extension WorkloadConfiguration {
     func encodedServedPort(of port: ServicePort) -> CBOR {

@@ -45,7 +45,8 @@ package struct Volume: Hashable, Sendable {
     /// Whether later host mounts below a writable host directory appear in the volume, as with Docker's `rslave`.
     package let followsHost: Bool
 
-    /// The options that encode `rslave` in configs and deployment orders. Earlier releases reject `rslave`, but ignore these options.
+    /// The mount options that stand for `rslave` in configs and deployment orders. Earlier releases reject the word `rslave`, but
+    /// accept and ignore `rbind,consistent`.
     fileprivate static let followingOptions: String = "rbind,consistent"
 
     /// Creates a volume.
@@ -76,8 +77,8 @@ package struct Volume: Hashable, Sendable {
 }
 
 extension Volume {
-    /// The kinds of shared scratch directory that are stored on disk, such as `memory/disk.cache:/cache`. Earlier releases store
-    /// them in memory.
+    /// The lifetime of a shared scratch directory that is stored on disk, such as `memory/disk.cache:/cache`. Earlier releases
+    /// store such directories in memory.
     package enum ScratchLifetime: String, CaseIterable, Sendable {
         /// The directory survives restarts of an instance's program, until the program's image, command or environment changes.
         case ofInstance = "disk."

@@ -79,8 +79,8 @@ final class HostAnnouncer {
         ) { self.monitorAddresses(listening, advertised) }
     }
 
-    /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The keys
-    /// are announced because the removal of a manager leaves announced keys valid.
+    /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The host
+    /// announces its keys because keys that were announced stay valid when a manager is removed.
     func announceIfKeysChanged() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {

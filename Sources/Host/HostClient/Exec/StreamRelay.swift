@@ -9,7 +9,8 @@ struct StreamRelay {
     private let endsSink: Bool
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
-    /// The standard input that is offered but not yet consumed; nil once the program has read, and for any other stream.
+    /// The standard input that has been peeked at and passed to the program, but not yet consumed. Nil once the program has read
+    /// from it, and in relays of other streams.
     private var offer: PeekedStandardInput?
     private var watch: FirstReadDetector?
     /// The error of the write that ended the relay, if any.

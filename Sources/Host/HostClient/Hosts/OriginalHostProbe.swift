@@ -54,8 +54,8 @@ package enum OriginalHostProbe {
         guard length.count == 2 else { return false }
         let message = FileBytes.read(socket, upTo: Int(length[0]) << 8 | Int(length[1])) ?? []
         do throws(SessionError) { _ = try session.receive(length + message, at: now) } catch {
-            // Treat an untrusted peer as the original, because it may be a node of the domain that was certified by a root newer
-            // than the backup.
+            // Treat an untrusted peer as the host that the backup came from. The peer may be a node of this domain whose
+            // certificate comes from a root that is newer than the backup.
             if case .untrusted = error { return true }
             return false
         }

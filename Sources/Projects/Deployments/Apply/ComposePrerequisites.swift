@@ -13,7 +13,7 @@ package struct ComposePrerequisites {
     package let paths: MeshPaths
     /// Whether existing images are fetched and built again.
     package let isFresh: Bool
-    /// Whether built images are rebuilt, while other images are left alone.
+    /// Whether to rebuild the images that the project builds, without fetching the other images again.
     package var rebuilds: Bool
     /// Called before a build uses the stored image of a name as its base.
     package var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }

@@ -56,8 +56,8 @@ extension ComposeProjectFiles {
             || ComposeEnvironment.initialEnvFileDirectory(options) != directory
     }
 
-    /// Returns the unlinked release directories next to `target`, if `target` is in a `siblingReleaseDirectories` directory. Capistrano and
-    /// similar tools move the symbolic link `current` from one such directory to the next.
+    /// Returns the directories next to `target` that no symbolic link points to, if `target` is in a directory named `releases`.
+    /// Capistrano and similar tools move the symbolic link `current` from one release directory to the next.
     private func siblingReleaseDirectories(of target: String) -> [ProjectIdentityResolver.Candidate] {
         let top: String = FilePath.resolvingSymlinks(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }

@@ -77,8 +77,9 @@ struct WorkloadStateWaiter {
             return outcomes.addFailure(
                 name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
-        // The new version works, so tell all hosts by issuing the order again without its fallback. Skip this for a completed job
-        // in host scope, because a new order would run the job again.
+        // The new version works, so tell all hosts by issuing the deployment order again without its fallback to the previous
+        // version. Skip this for a completed job that was deployed to this host only, because a new order would run the job
+        // again.
         let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
         if state.endsFallback, !isOver, order.version == state.version {
             _ = try hosts.submitBatch([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])

@@ -203,7 +203,8 @@ package struct ProjectSender {
     /// - Parameter send: called with each frame.
     package func writeFrames(using send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
         try send(project.encoded())
-        // Track the sent paths to avoid duplicates. A file that mesh reads may also be part of a writable bind mount's initial content.
+        // Track the sent paths to avoid sending a file twice: a file that mesh reads may also be part of a writable bind mount's
+        // initial content.
         var sent: Set<String> = []
         for part in [SentProject.FrameKind.kept, .seed, .context] {
             if part == .context { sent = [] }

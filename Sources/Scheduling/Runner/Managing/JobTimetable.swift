@@ -13,7 +13,7 @@ package struct JobTimetable: Sendable {
     }
 
     private var entries: [WorkloadName: Entry] = [:]
-    /// The largest backward step of the clock after which scheduled times aren't repeated.
+    /// The largest backward clock jump that the timetable tolerates. After a larger jump, scheduled times may run a second time.
     private static let timeout = MonotonicTime.Duration.seconds(3_600)
 
     package init() {}

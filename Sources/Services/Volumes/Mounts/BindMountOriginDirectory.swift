@@ -89,7 +89,7 @@ package enum BindMountOriginDirectory {
             var record: VolumeLineageRecord =
                 records.record(of: volume.qualifiedName) ?? VolumeLineageRecord()
             record.location = path
-            // Rewrite the marker, because a move to another file system may have dropped it.
+            // Rewrite the volume's marker (`MarkerAttribute`), because a move to another file system may have dropped it.
             record.marked = nil
             if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: path) {
                 record.marked = marker.point

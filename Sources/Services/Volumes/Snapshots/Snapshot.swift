@@ -57,8 +57,8 @@ struct Snapshot {
                 isWhole = try attemptSnapshot(volumes, worker, paths)
             }
             overrun = worker.overrun
-            // Run another pass, because an interrupted pass leaves an index that doesn't match the files. After a predicted
-            // overrun, no pass was interrupted.
+            // Run another pass, because an interrupted pass leaves an index that doesn't match the files. Skip this if exceeding
+            // the pause limit was only predicted (`overrun`), because then no pass was interrupted.
             if !isWhole, overrun == nil { _ = try worker.runPass(VolumeWriters(of: volumes, in: paths)) }
             try worker.saveSnapshot()
             obstacle = worker.obstacle

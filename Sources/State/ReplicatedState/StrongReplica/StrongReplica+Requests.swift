@@ -49,7 +49,8 @@ extension StrongReplica {
         let answers = (try? RaftLeaderRequest.decodeAnswers(answer)) ?? []
         let time = clock.groupTime(now)
         for (offset, caller) in callers.enumerated() {
-            // For a missing answer, substitute one without replies, which the server treats as an error.
+            // If the leader's answer for this client is missing, substitute an answer without replies. The server treats that as
+            // an error.
             let answer =
                 offset < answers.count ? answers[offset] : ForwardedCallsReply(database: 0, replies: [])
             server.handleLeaderAnswer(caller, answer, now: time)

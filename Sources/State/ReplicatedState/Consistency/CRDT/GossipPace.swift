@@ -123,8 +123,9 @@ extension Limits {
     /// The default of `StateGossip.fewPeers`. Also the maximum number of quiet peers with a differing state that are sent a
     /// digest per round.
     static let gossipFewPeers = 4
-    /// The number of replicas that relay to one peer at a time.
+    /// The number of replicas that relay other replicas' deltas to one peer at a time.
     static let gossipRelays = 3
-    /// The minimum number of rounds between two digests to quiet peers whose state doesn't differ.
+    /// The minimum number of gossip rounds between two digests to quiet peers (whose liveness is checked by other means) that
+    /// have the same state as this replica.
     static let gossipIdleRounds = 10
 }

@@ -74,7 +74,7 @@ extension ReplicatedStore {
         mutations.append(.setExpiry(key, expiry.time))
     }
 
-    /// Writes again the parts of the given contents that the key has lost.
+    /// Rewrites the values and list elements in `shown` that the key no longer has.
     private mutating func restoreContents(
         _ key: ByteString, _ shown: [Mutation], _ expiry: KeyExpiry, _ draft: inout DeltaDraft,
         _ mutations: inout [Mutation]

@@ -201,7 +201,7 @@ struct HashTable<Value> {
         replaceBucketLink(to: index, by: self[index].next)
     }
 
-    /// Redirects the link that points to entry `old` to entry `new`.
+    /// Makes the bucket head or `next` field that points to entry `old` point to entry `new`.
     private mutating func redirectLink(from old: Int, to new: Int) {
         replaceBucketLink(to: old, by: Int32(truncatingIfNeeded: new))
     }
@@ -239,7 +239,8 @@ struct HashTable<Value> {
         return false
     }
 
-    /// Decrements all links above `index`, after a removal has shifted the later entries of the only page down.
+    /// Decrements every bucket head and `next` field that is greater than `index`. Called after a removal has shifted the later
+    /// entries of a single-page table down.
     private mutating func decrementLinks(above index: Int) {
         guard !buckets.isEmpty else { return }
         let limit = Int32(truncatingIfNeeded: index)
