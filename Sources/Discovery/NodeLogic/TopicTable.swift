@@ -86,7 +86,7 @@ package struct TopicTable: Sendable {
         case persistPolicy([UInt8])
         /// The instance has registered, or registered again: retain its directory, and watch its launcher process.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
-        /// The instance has exited and hasn't returned: remove its directory once its launcher has exited.
+        /// The instance has exited and hasn't registered again. Remove the instance's directory once its launcher has exited.
         case instanceLeft(InstanceID, directory: String)
         case tell(Neighbour, NodeMessage)
         /// Replace this neighbour with another, and avoid it for a while.
@@ -97,7 +97,8 @@ package struct TopicTable: Sendable {
         case listen(HostTopicFilter)
         /// Probe whether the named host accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
-        /// Announce this host again with a new list of unreachable hosts, given as the concatenated IDs of their latest announcements.
+        /// Announce this host again with a new list of unreachable hosts. The bytes are the concatenated IDs of each unreachable
+        /// host's latest announcement.
         case miss([UInt8])
         /// Persist this encoded list of known hosts.
         case persistHosts([UInt8])
@@ -116,12 +117,14 @@ package struct TopicTable: Sendable {
         case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
         /// When a callee connects back with this ID, hand the connection to this client.
         case awaits(Client, CallbackID)
-        /// Relaying: the neighbour asks this node to relay calls to its callees, or reports whether it relays calls for this node.
+        /// `relay`: the neighbour asks this node to relay connections to the listed callees. `isRelay`: the neighbour reports
+        /// whether it relays connections for this node.
         case relay(Neighbour, [RelayedCallee], isAll: Bool)
         case isRelay(Neighbour, Bool)
-        /// Notify this client that a call to it is waiting at the neighbour's relay.
+        /// Notify this client that an incoming connection for it is waiting at the neighbour, which acts as a relay.
         case fetch(Client, CallbackID, from: Neighbour)
-        /// Forward a call that is waiting at this neighbour's relay to an instance on another neighbour's host.
+        /// A connection is waiting at this neighbour, which acts as a relay. Forward the connection to the instance, which runs
+        /// on another neighbour's host.
         case passOn(CallbackID, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)

@@ -9,7 +9,7 @@ import Primitives
 struct LinkCountLockTracker {
     enum ImportStrategy { case link, mount, wait }
 
-    /// The host's inode numbers that have several names directly in /run.
+    /// The inode numbers of host files that have several names (hard links) directly in /run.
     private var shared: Set<UInt64> = []
     /// The time at which each delayed name may appear in the workload's view.
     private var waiting: [SystemText: MonotonicTime] = [:]
@@ -17,13 +17,14 @@ struct LinkCountLockTracker {
     /// The names that are bind-mounted instead of hard-linked, to preserve their link count.
     var mounted: Set<SystemText> = []
 
-    /// How long to wait before linking a new file. The delay outlasts the moment in which another workload's rename gives a file
-    /// two names.
+    /// How long to wait before hard-linking a new file. A rename by another workload briefly gives a file two names, and the
+    /// delay outlasts that moment.
     private static let delay: MonotonicTime.Duration = .milliseconds(5)
 
     var dueAt: MonotonicTime? { waiting.values.min() }
 
-    /// Starts an update. A delayed name keeps its deadline only if it is queried again during this update.
+    /// Starts an update of the /run view. A delayed file name keeps its deadline only if `importStrategy` is called for it again
+    /// during this update.
     mutating func beginUpdate() { (formerlyWaiting, waiting) = (waiting, [:]) }
 
     mutating func setHostInodes(_ inodes: some Sequence<UInt64>) {

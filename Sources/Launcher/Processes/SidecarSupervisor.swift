@@ -83,7 +83,8 @@ struct SidecarSupervisor {
 
     /// Stores the network's description and sends it to the sidecar.
     ///
-    /// - Parameter descriptors: the workload's network namespace, the sidecar's (veth only), and the TAP device, if any.
+    /// - Parameter descriptors: the workload's network namespace, the sidecar's network namespace (veth only), and the TAP
+    ///   device, if any.
     mutating func setNetwork(_ message: SidecarNetworkSetup, descriptors: [Int32]) {
         network = (message, descriptors)
         sendNetworkDescription()
@@ -178,8 +179,8 @@ struct SidecarSupervisor {
     /// When to call `handleTimers`, in nanoseconds.
     var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
 
-    /// When to restart the sidecar. Nil while the previous state store process is running, because that process locks its
-    /// directory and a new sidecar would choose a different one.
+    /// When to restart the sidecar. Nil while the previous state store process is running. That process locks the store's
+    /// directory, so a new sidecar would choose a different directory.
     private var nextStart: UInt64? { children.isRunning(.state) ? nil : restartAt }
 
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {

@@ -49,7 +49,8 @@ struct WorkloadProcess {
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
-    /// The executable to run. If the launcher couldn't access it in the image, it is looked up again from inside.
+    /// The executable to run. If the launcher couldn't access the executable in the image, this process looks it up again from
+    /// inside the workload.
     private var executable: OpenExecutable {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")

@@ -101,7 +101,8 @@ extension HostPlacer {
     /// Returns the instances on live hosts that the deployment order no longer wants and that haven't exited: those of an earlier
     /// version, those beyond the count, and those on a host that is no longer eligible.
     package func retiringInstances(of name: WorkloadName) -> [PlacedInstance] {
-        // Skip mesh's own workloads, because hosts of different releases run different port relays for the same order.
+        // Skip mesh's own workloads, because hosts of different releases run different port relays (workloads that open published
+        // ports) for the same deployment order.
         guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
         let wanted: Set<PlacedInstance> = Set(instancesOfNewestVersion(of: name))
         return livingHosts.flatMap { host -> [PlacedInstance] in

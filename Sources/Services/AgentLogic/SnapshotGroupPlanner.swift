@@ -17,7 +17,8 @@ package struct SnapshotGroupPlanner {
     /// - Parameter hosts: the domain's hosts; empty on a standalone host.
     package init(among hosts: [HostStatusAndLiveness]) { self.hosts = hosts }
 
-    /// Returns the group key that each workload should have. Namespaces with encrypted orders that this host can't read are omitted.
+    /// Returns the snapshot group key that each workload should have. Omits namespaces with encrypted deployment orders that this
+    /// host can't read.
     package func groupKeys(for specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let sealed = Set(specs.filter(\.isOutline).map(\.workload.namespace))
         let readable: [WorkloadSpec] = specs.filter { !sealed.contains($0.workload.namespace) }
@@ -29,15 +30,17 @@ package struct SnapshotGroupPlanner {
         return keys
     }
 
-    /// Returns the workloads whose group key also appears in an order with a different home host. Each service has its own order,
-    /// so a change of the home host may have reached only some of them. An agent then completes that change, or removes the key.
+    /// Returns the workloads that share a group key with a workload that has a different home host. Each service has its own
+    /// deployment order, so a change of the home host may have reached only some services. An agent then completes the change, or
+    /// removes the key.
     package static func specsWithConflictingHomes(in specs: [WorkloadSpec]) -> [WorkloadSpec] {
         let keyed: [WorkloadSpec] = specs.filter { !$0.placement.data.group.isEmpty }
         return Dictionary(grouping: keyed) { [$0.workload.namespace, $0.placement.data.group] }.values
             .filter { Set($0.map(\.placement.home)).count > 1 }.joined().sorted { $0.workload < $1.workload }
     }
 
-    /// Returns the largest sets of services with the same home host that can be grouped without losing a host for their copies.
+    /// Returns the largest sets of services that have the same home host and can form a snapshot group without any service having
+    /// fewer hosts for its volume copies.
     package func joinableGroups(_ specs: [WorkloadSpec]) -> [(key: String, members: [WorkloadSpec])] {
         guard specs.contains(where: \.placement.data.isProtected),
             hosts.allSatisfy({ $0.hostStatus.details.generation >= HostStatus.Details.projectsGeneration })
@@ -55,8 +58,9 @@ package struct SnapshotGroupPlanner {
             where !destinations.contains(found) {
                 destinations.append(found)
             }
-            // The key includes `takesOver`, because joining such a group would restart a program that was started without a
-            // lease. Group keys aren't encrypted, so a backup destination is represented by its index, not by its password.
+            // The key includes `takesOver`, because joining a group with automatic failover would restart a program that was
+            // started without a lease. Group keys aren't encrypted, so a backup destination is represented by its index, not by
+            // its password.
             func groupKey(of part: VolumeGroup) -> String {
                 let number: Int? = SnapshotGroupPlanner.backupDestination(of: part).flatMap(
                     destinations.firstIndex)
@@ -136,7 +140,7 @@ extension WorkloadSpec {
 
 extension DomainVolumeView {
     /// Returns the subgroups that fail over separately when the group's home host, or that host's data, is lost. The group splits
-    /// into its parts only if copies exist but none holds all of its data.
+    /// into parts (services that share volumes) only if copies exist, but no copy holds all of the group's data.
     package func failoverUnits(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
         let atHome: [String: VolumeLineageRecord] = status(of: group.home)?.details.lineages ?? [:]
@@ -161,7 +165,8 @@ extension DomainVolumeView {
         }
         let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
         guard !others.contains(where: { hostHasVolumes(needed, $0) }) else { return [group] }
-        // Include a live home host, because one restored from an older disk can hold copies from before it became the home.
+        // Include the home host if it is alive. A home host that was restored from an older disk can hold copies from before it
+        // became the home.
         let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
             .map(\.hostStatus)
         let hasPartialCopy: Bool = holders.contains {

@@ -74,7 +74,8 @@ package struct UpgradeController<Failure: Error> {
         self.takesLeaders = takesLeaders
         if source == .package { steps.append(.addDependencies) }
         steps += source == .installed ? [] : [.tryNext, .install]
-        // Ensure that the daemons run, because the package of an earlier release restarts them itself without checking the result.
+        // Ensure that the daemons run, because the package of an earlier release restarts the daemons without checking that they
+        // started.
         steps += [.tryInstalled] + self.running.map(Step.start) + [.survey]
     }
 

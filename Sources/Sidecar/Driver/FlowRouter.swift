@@ -207,8 +207,8 @@ final class FlowRouter: FlowOwner {
         ) { [unowned self] in driver.core.ipv6Equivalent(of: $0) }
     }
 
-    /// Returns the ways to connect a gateway's client to the program. The program sees that client as it would see a client of
-    /// its own published ports.
+    /// Returns the routes by which an outside client that came through a gateway can be connected to the program. To the program,
+    /// the client looks like a client of the workload's own published ports.
     func workloadRoutes(to port: ServicePort, forOutsideClient client: Endpoint) -> WorkloadRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside {

@@ -67,10 +67,10 @@ final class OutboundConnectInterceptor {
         listeners.stopAccepting()
     }
 
-    /// Delays a connection attempt while its callee is asked whether it serves the port.
+    /// Delays a connection attempt while the callee is asked whether it serves the port.
     ///
-    /// - Parameter release: called when the query is over, or immediately at the limit or during shutdown. The closure must check
-    ///   whether a listener now exists.
+    /// - Parameter release: called when the query is over, or immediately if `Limits.heldDialsMaximum` is reached or the sidecar
+    ///   is stopping. The closure must check whether a listener now exists.
     func holdConnectAttempt(_ dial: RefusedConnection, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
@@ -111,8 +111,8 @@ final class OutboundConnectInterceptor {
         }
     }
 
-    /// Handles connection attempts that the kernel has refused. If the kernel can't queue them, the callee is still queried so
-    /// that a retry can succeed.
+    /// Handles connection attempts that the kernel has refused. If the kernel can't queue attempts, the sidecar still asks the
+    /// callee about the port, so that the program's retry can succeed.
     func handleRefusedConnectAttempts(_ dials: [RefusedConnection]) {
         for dial in dials {
             driver.submit(.dialRefused(dial))

@@ -103,7 +103,7 @@ struct FlowRecordBatch {
         signatures += 1
     }
 
-    /// Appends a line, ending it with the chain hash of its contents up to that member.
+    /// Appends a JSON line. The last member, `chain`, is the hash of the line's preceding bytes, keyed with the previous line's hash.
     private mutating func addLine(_ body: (inout JSONWriter) -> Void) {
         let start = lines.bytes.count
         lines.writeObject { line in

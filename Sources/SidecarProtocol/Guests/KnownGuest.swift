@@ -1,7 +1,7 @@
 import Identity
 import Primitives
 
-/// A guest, as the host that it is connected to describes it.
+/// A description of a guest (a container that has joined the domain), provided by the host that the guest is connected to.
 package struct KnownGuest: Hashable, Sendable {
     /// A sidecar that runs in the guest.
     package struct Instance: Hashable, Sendable {

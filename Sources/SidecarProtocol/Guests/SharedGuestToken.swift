@@ -14,7 +14,7 @@ import Identity
 import Primitives
 
 package struct SharedGuestToken: Hashable, Sendable {
-    /// An address in the token's text.
+    /// An address that is listed in the guest token's text.
     package struct Address: Hashable, Sendable {
         package let value: JoinToken.Address
         /// Whether a host announced this address. mesh can't tell where other addresses, such as DNS names and forwarded ports, lead.
@@ -80,8 +80,8 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package var encoded: [UInt8] { signed.encoded() }
 
-    /// A hash of the token's rights, lifetime and public key. The statement that removes a root lists this ID for each token that
-    /// stays valid. The removed root therefore can't widen the token's rights.
+    /// A hash of the token's rights, lifetime and public key. When a root key is removed, the removal statement lists this ID for
+    /// each token that stays valid. Wider rights would change the hash, so the removed root can't widen the token's rights.
     package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
 
     package func isVerified(by bundle: TrustBundle) -> Bool {
@@ -115,7 +115,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         case .cancelled: throw .guestTokenCancelled
         case .ended: throw .guestTokenEnded
         }
-        // The clock check also limits the time in which a host that has seen the request can replay it.
+        // The clock skew check also limits how long a host that has seen the request can replay it.
         if let refusal = JoinRefusal.forClockSkew(request.time, at: now) { throw refusal }
         guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
         try GuestTokenRegistry.validateWorkloadPatterns(terms.names)

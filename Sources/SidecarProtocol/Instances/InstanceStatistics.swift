@@ -109,7 +109,8 @@ package struct InstanceStatistics: Sendable {
         }
     }
 
-    /// The decay time of measurements. After this long without a new measurement, an instance's excess over the best latency is halved.
+    /// The decay time of latency measurements. After this long without a new measurement, the difference between an instance's
+    /// latency and the best latency counts half.
     package static let memory = MonotonicTime.Duration.seconds(10)
 }
 

@@ -34,8 +34,8 @@ package struct HostRestorationRecord: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// The file with the record of the restoration that made this machine the host.
+    /// The file that records that this machine became the host through a restore from the host's backup.
     package var restoredFile: String { state + "/restored" }
-    /// The file with the record of a later restoration of this host on another machine.
+    /// The file that records that this host was later restored from its backup on another machine.
     package var replacedFile: String { state + "/replaced" }
 }

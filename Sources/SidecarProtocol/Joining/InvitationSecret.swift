@@ -30,8 +30,8 @@ package struct InvitationSecret: Hashable, Sendable {
         SigningKeyPair(seed: SecretBytes(copying: deriveKey("mesh/1 signing key of an invitation")))
     }
 
-    /// Derives the secret of a guest's join session from the token's public key. Every host can derive it, and it grants access
-    /// only to the session.
+    /// Derives the secret of a guest's join session from the token's public key. Every host can derive this secret, which grants
+    /// access only to the session.
     package init(sessionOf verifier: SigningPublicKey) {
         let hash: [UInt8] = BLAKE2b.hash(Array("mesh/1 session of a guest token".utf8), key: verifier.bytes)
         bytes = Array(hash.prefix(InvitationSecret.byteCount))

@@ -16,7 +16,7 @@ package struct DHTSearchStatus: Hashable, Sendable {
     package var kept: UInt64 = 0
     /// The number of addresses found that are still remembered. Anyone could have published them.
     package var found: UInt64 = 0
-    /// The number of found addresses at which a host of the domain is connected.
+    /// The number of addresses found in the DHT at which a host of the domain is connected.
     package var met: UInt64 = 0
 
     package init() {}

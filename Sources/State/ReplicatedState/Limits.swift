@@ -51,8 +51,9 @@ extension Limits {
     package static let stateScriptReplyBytesMaximum = 48 << 20
     /// The maximum size of the messages for one subscriber in one event loop turn. Beyond it, the connection is closed.
     package static let statePushBytesMaximum = 32 << 20
-    /// The `memory` setting divided by this value is split evenly among the clients, as a budget for unread published messages. A
-    /// subscriber that stops reading is disconnected beyond its budget, which is at least `stateUnreadPushBytesMinimum`.
+    /// The clients' total budget for unread published messages is the `memory` setting divided by this value. Each client gets an
+    /// equal share, but at least `stateUnreadPushBytesMinimum`. A subscriber that stops reading is disconnected once it exceeds
+    /// its share.
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// The minimum interval between log messages about clients that send HTTP requests.
@@ -73,8 +74,8 @@ extension Limits {
 
     // MARK: Replicated state (eventual)
 
-    /// The maximum size of a string and of a request's arguments in a replicated state, which is what one operation of a delta
-    /// can hold.
+    /// The maximum size of a string, and of a request's arguments, in a replicated state. A single operation in a delta can hold
+    /// this much.
     package static let replicatedStringBytesMaximum = 64 << 20
     package static let replicatedRequestBytesMaximum = 64 << 20
     /// The number of changed bytes per event loop turn after which further commands wait for the next turn.
@@ -89,7 +90,7 @@ extension Limits {
     package static let storeReplicasMaximum = 4_096
     /// The number of key ranges in one reconciliation beyond which ranges are transferred whole instead of being split.
     package static let reconciledRangesMaximum = 1 << 16
-    /// The number of newly retired replicas at which the store is scanned for replicas whose names can be forgotten.
+    /// After this many more replicas have retired, the store is scanned for replicas whose names can be forgotten.
     package static let retiredReplicasKept = 16
     /// How far another replica's clock may be ahead.
     package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
@@ -117,8 +118,8 @@ extension Limits {
     package static let stateRecordBytesMaximum = 1 << 30
     /// The maximum size in bytes of a whole state that a replica imports.
     package static let stateImportBytesMaximum = 4 << 30
-    /// Changes dated before this time, in milliseconds since 1970, were written by `mesh state import --anew`. No clock that has
-    /// been set reports such a time.
+    /// A change with a timestamp below this value, in milliseconds since 1970, was written by `mesh state import --anew`. A clock
+    /// that has been set never reports such an early time.
     package static let reimportMilliseconds: Int64 = 1 << 10
     /// The delay before a replica deletes an expired key whose expiry another replica set. The other replica normally deletes it first.
     package static let expiryGrace = MonotonicTime.Duration.seconds(60)
@@ -135,7 +136,8 @@ extension Limits {
     package static let raftUncommittedBytesMaximum = 32 << 20
     /// The longest delay before a commit is announced to followers whose clients aren't waiting for it.
     package static let raftCommitNoticeDelay = MonotonicTime.Duration.milliseconds(1)
-    /// The number of Raft entries, and their total size, that a replica retains before its snapshot for lagging followers.
+    /// A replica retains some Raft entries from before its snapshot, for lagging followers. These limits are the number and total
+    /// size of the retained entries.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20
     /// The assumed throughput per heartbeat interval. A message counts as lost only after it has had time to arrive and be

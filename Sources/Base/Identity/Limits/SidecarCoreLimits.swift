@@ -16,7 +16,7 @@ extension Limits {
     package static let providersMaximum = 64
     /// The maximum number of sessions with instances of one callee, not counting those that allow no flows.
     package static let calleeSessionsMaximum = 8
-    /// The time that a callee's other instances have to send their authorization verdicts after the first instance has sent its own.
+    /// After the first instance of a callee has sent its authorization verdicts, the other instances have this long to send theirs.
     package static let instanceGrace = MonotonicTime.Duration.milliseconds(300)
     /// The time after which a flow that an instance hasn't answered is moved to another instance.
     package static let answerTimeout = MonotonicTime.Duration.seconds(1)

@@ -5,7 +5,7 @@ import Identity
 import Primitives
 
 package struct JobSettings: Hashable, Sendable {
-    /// Whether the workload's file declares it to be a job. A compose service without `restart` could also be a server.
+    /// Whether the workload's file explicitly declares a job. A compose service without `restart` could be either a job or a server.
     package var isDeclared = false
     /// The maximum number of restarts after failures; nil for no limit.
     package var retries: UInt32?
@@ -35,7 +35,8 @@ package struct JobSettings: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// Returns the id of one run of a job in a domain. Changes that need no restart keep the id, and all scheduled runs share one.
+    /// Returns the ID of one run of a job in a domain. The ID stays the same across changes that need no restart. All runs of a
+    /// scheduled job have the same ID.
     ///
     /// - Returns: nil if the domain doesn't track the workload's runs, as for a server or a workload that runs on each host.
     package func jobRunID(turn: UInt64) -> UInt64? {

@@ -49,7 +49,8 @@ package struct MeshStatus {
         /// The policy's mode, or nil before the first policy has arrived.
         package var mode: PolicyDocument.Mode?
         package var ruleCount: Int
-        /// Whether two policies of one epoch conflict. Only a policy that supersedes both is accepted.
+        /// Whether two policies with the same epoch (version counter) conflict. The sidecar then accepts only a policy that
+        /// supersedes both.
         package var isFrozen: Bool
         /// Whether flows are blocked because this sidecar's certificate requires a policy that hasn't arrived.
         package var isBehind: Bool

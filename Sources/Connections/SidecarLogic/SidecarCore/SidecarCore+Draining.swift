@@ -1,4 +1,4 @@
-// Authorization and announcements after a program has exited, at this end of a flow or at the other.
+// Handles authorization and announcements after the program at either end of a flow has exited.
 
 import Identity
 import Primitives

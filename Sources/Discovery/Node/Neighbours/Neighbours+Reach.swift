@@ -92,8 +92,8 @@ extension Neighbours {
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
     ) {
         guard let callee = calls.registerKey(process, topic, key, of: instance) else { return }
-        // Notify all neighbours, not only the willing relays. A neighbour may agree to relay later, but it receives the full list
-        // only when it connects.
+        // Send the new key to all neighbours, not only to those willing to relay. A neighbour may agree to relay later, but
+        // receives the full list of keys only when it connects.
         for neighbour in established {
             if let link = links[neighbour] { sendRelayedCallees(link, [callee], isAll: false) }
         }
@@ -124,8 +124,8 @@ extension Neighbours {
             firstFlight: number.firstHandshakeMessage(of: domain, discoveryKey))
     }
 
-    /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and those through which they dial.
-    /// Public addresses are preferred, because hosts outside this private network can't reach the others.
+    /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and the relays through which the
+    /// sidecars dial. Public addresses are preferred, because hosts outside this private network can't reach private addresses.
     func chooseRelays() {
         var endpoints: [Endpoint] = []
         let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { listeningEndpoint(of: $0) }

@@ -80,7 +80,8 @@ package struct ComposePlan {
         mergeSharedNetworkServices()
     }
 
-    /// Preserves the services' labels and reports them as effective, because the project uses mesh's Docker API, which exposes them.
+    /// Preserves the services' labels, and reports that the labels take effect. The project uses mesh's Docker API, which exposes
+    /// the labels.
     private mutating func exposeLabels(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }

@@ -190,7 +190,7 @@ extension PodReader {
     // MARK: Instance count
 
     mutating func readReplicaCount(_ value: ComposeValue) throws(FileNote) {
-        // Ignore the count for an instance with an ordinal, because each such instance is a separate workload.
+        // Ignore `replicas` for an instance with an ordinal, because each such instance is a separate workload.
         guard ordinal == nil else { return }
         let text = try value.requireString("replicas")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in

@@ -26,8 +26,9 @@ package final class WritableBindMounts {
     /// - Parameter readLink: returns a symbolic link's target, or nil for any other path.
     package init(readLink: @escaping (String) -> String? = { _ in nil }) { self.readLink = readLink }
 
-    /// Adds a workload's writable bind mounts. Skips mounts that contain the workload's own config file or system files. Such a
-    /// workload can already modify the project or the host, and users keep legitimate links there.
+    /// Adds a workload's writable bind mounts. Skips mounts that contain the workload's own config file or system files. A
+    /// workload with such a mount can already modify the project or the host, and users keep legitimate symbolic links in those
+    /// directories.
     package func addMounts(_ configuration: WorkloadConfiguration, _ spec: WorkloadSpec) {
         for volume in configuration.images.flatMap(\.volumes) where !volume.isReadOnly {
             guard case .path(let given) = volume.source else { continue }

@@ -68,8 +68,8 @@ package struct HistoryJournal: Sendable {
 
     // MARK: Repetitions
 
-    /// Returns the existing entry, and its page number, in which to count `entry` as a repetition. That is the newest of three
-    /// equal entries with short gaps and no config change between them. Returns nil if there are no such entries.
+    /// Returns the existing entry that should count `entry` as a repetition, with its page number. The journal must hold three
+    /// equal entries with short gaps and no config change between them, and the newest is returned. Otherwise returns nil.
     private func findEntryRepeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []
@@ -149,7 +149,7 @@ package struct HistoryJournal: Sendable {
 extension Limits {
     package static let historyPagesMaximum = 128
     package static let historyPageBytesMaximum = 4 << 10
-    /// The age from which entries are replaced by new ones before the journal grows.
+    /// Once an entry is this old, a new entry replaces it instead of making the journal grow.
     package static let historyDuration = MonotonicTime.Duration.seconds(35 * 86_400)
     /// The maximum gap between two equal events for the second to count as a repetition.
     package static let historyRepeatDuration = MonotonicTime.Duration.seconds(1_200)

@@ -1,5 +1,5 @@
-// Detects alert conditions of volume copies: copies that the volume's home host fails to update, and volumes from another host
-// that this host has set aside. Does no I/O.
+// Detects two alert conditions: a volume's home host fails to update the volume's copies, or this host has set aside (kept under
+// another name) a volume from another host. Does no I/O.
 
 import Identity
 import Orders
@@ -43,8 +43,8 @@ struct VolumeCopyAlertDetector {
             }
         }
         for volume in facts.volumes {
-            // A set-aside name such as `shop/data@a-20261224-120300` contains the host that wrote the volume, or `here` outside
-            // of a domain.
+            // The name of a volume that was set aside, such as `shop/data@a-20261224-120300`, contains the host that wrote the
+            // volume (`a`). Outside a domain, the name contains `here` instead.
             let writer: String = volume.drop { $0 != "@" }.dropFirst().split(
                 separator: "-", omittingEmptySubsequences: false
             ).dropLast(2).joined(separator: "-")

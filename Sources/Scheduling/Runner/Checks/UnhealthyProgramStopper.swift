@@ -6,8 +6,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A stop in progress for one program. Its connection to the workload's init process refers to the program's current process, so
-/// a restarted process isn't signalled.
+/// A stop in progress for one program. The stop uses a connection to the workload's init process. That connection is tied to the
+/// program's current process, so a restarted process isn't signalled.
 final class PendingProgramStop {
     let process: pid_t
     let program: String

@@ -42,7 +42,8 @@ final class VolumeCheckScheduler {
         var held: [Slot] = []
         var waiting: Set<WorkloadName> = []
         for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
-            // Skip starts that aren't due yet. Blocking them now would remove the supervisor's timer, and they would never be checked.
+            // Skip instances whose start isn't due yet. Blocking such a start now would remove the supervisor's timer, so its
+            // volumes would never be checked.
             guard case .idle(let due?) = entry.phase, due <= now, !supervisor.held.contains(entry.slot),
                 let request = volumeCheckRequest(for: entry)
             else {
@@ -62,7 +63,8 @@ final class VolumeCheckScheduler {
         return held
     }
 
-    /// Queues a volume check that records the volumes' state after use, or sets them aside after a removal.
+    /// Queues a volume check. After use, the check records the volumes' state. After a workload's removal, the check sets the
+    /// volumes aside (keeps them under another name).
     func enqueueVolumeCheck(
         of entry: InstanceSupervisor.SupervisedInstance?, _ occasion: VolumeCheckRequest.Trigger
     ) {
@@ -83,7 +85,8 @@ final class VolumeCheckScheduler {
         removed[name] = instance
     }
 
-    /// Sets a removed workload's image volumes aside, once its last local instance was removed.
+    /// Sets aside (keeps under another name) the image volumes of a removed workload, once the workload's last local instance has
+    /// been removed.
     func finishWorkloadRemoval(of name: WorkloadName, _ own: PlacementContext, _ placing: PlacementContext?) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil

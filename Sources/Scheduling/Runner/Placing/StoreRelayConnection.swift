@@ -41,7 +41,7 @@ final class StoreRelayConnection {
         if updates.contains(where: { !DomainStoreState.isMessageKey($0.key) }) {
             storeClock.noteWrite(at: WallTime.current())
         }
-        // Disconnecting makes a stalled relay exit, and its successor resynchronizes.
+        // If the relay has stalled, disconnect so that it exits. The next relay process resynchronizes.
         if !client.send(
             updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
         {

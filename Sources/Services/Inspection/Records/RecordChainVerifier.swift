@@ -112,7 +112,8 @@ package struct RecordChainVerifier {
         recordBreak(.changed, file, number, body: body, chain: chain)
     }
 
-    /// Verifies the first line if `line` is the notice in which the sidecar recorded the last hash of a deleted file.
+    /// If `line` is a sidecar's notice about a deleted file, verifies the first line of the chain against the deleted file's last
+    /// hash, which the notice contains.
     private mutating func verifyFirstLine(by line: UnsafeRawBufferPointer) {
         guard let first, let end = RecordLine.deletedFileHash(in: line) else { return }
         hasCut = true
@@ -121,8 +122,8 @@ package struct RecordChainVerifier {
         self.first = nil
     }
 
-    /// Reports the first line as changed if the records have deletion notices, but none of them verifies that line. Call this
-    /// after the last line.
+    /// Reports the first line as changed if the records have notices about deleted files, but no notice's hash verifies the first
+    /// line. Call this after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
         recordBreak(.changed, 0, 1)

@@ -55,8 +55,8 @@ package struct ReportedRefusal {
         }
     }
 
-    /// The suggested fix. If the callee's configuration is known, a fix computed from it is preferred; otherwise the fix in the
-    /// record is. Either falls back to the other, so that older records get a fix too.
+    /// The suggested fix. Prefers a newly computed fix if the callee's configuration is known, and otherwise the fix stored in
+    /// the flow record. If the preferred fix is missing, the other is used, so that older records get a fix too.
     var fix: String? {
         if isCalleeManaged, let callee = workloadName(ofEnd: "dst"), rule == RefusalAdvice.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"

@@ -91,8 +91,8 @@ package enum BackupRestore {
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
 
-    /// Returns the volumes of services outside `group`, which a restore skips even if they are in the backup. Compares the specs'
-    /// group keys, which stay valid during a move.
+    /// Returns the volumes of services outside `group`. A restore skips these volumes even if they are in the backup. Membership
+    /// is decided by the specs' group keys, which stay valid during a move to another host.
     private static func unrelatedVolumes(outside group: VolumeGroup, in groups: [VolumeGroup]) -> [String] {
         let keys = Set(group.members.map(\.spec.placement.data.group)).subtracting([""])
         return groups.filter { other in
@@ -101,8 +101,8 @@ package enum BackupRestore {
         }.flatMap(\.volumes)
     }
 
-    /// Switches the project's deployment orders to `key`. An apply before the restore may have generated a new key that can't
-    /// open the repository.
+    /// Sets `key` as the backup key in the project's deployment orders. A `mesh apply` before the restore may have generated a
+    /// new key that can't open the repository.
     private static func switchOrdersToKey(
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
@@ -135,7 +135,8 @@ package enum BackupRestore {
         }
     }
 
-    /// Starts the service on this host if its home host is no longer listed in the domain and this host may run and operate it.
+    /// Starts the service on this host if the service's home host is no longer listed in the domain, and this host may run and
+    /// operate the service.
     ///
     /// - Returns: a line that reports the start or suggests the next step. Empty unless the service's home host is known to be down.
     package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {

@@ -1,5 +1,5 @@
-// Advances the lineages (version histories) of the volumes that a home host sends. The directory's marker is written first, then
-// the record, and only then is the data offered.
+// Advances the lineages (version histories) of the volumes that a home host sends. The marker on the volume's directory is
+// written first, then the volume's lineage record, and only then is the data offered to the other host.
 
 import HostClient
 import HostSupport
@@ -10,7 +10,7 @@ struct OutgoingLineages {
     private let volumes: [String]
     private let paths: MeshPaths
     private let records: LineageRecords
-    /// The lineage point of each volume's content that is being sent, created when the content is first offered.
+    /// The version of the content that is being sent, by volume. The version is created when the content is first offered.
     private var points: [String: VolumeVersion] = [:]
 
     init(of volumes: [String], _ paths: MeshPaths) {
@@ -56,8 +56,8 @@ struct OutgoingLineages {
         return offered
     }
 
-    /// Records that `host` has received the content. Errors are ignored, because an unconfirmed offer stays in the history for a
-    /// few more offers.
+    /// Records that `host` has received the content. Errors are ignored, because a version that was offered but not confirmed
+    /// stays in the volume's history for a few more offers.
     func recordReceipt(by host: String) {
         for (volume, point) in points {
             records.withLock(volume) {

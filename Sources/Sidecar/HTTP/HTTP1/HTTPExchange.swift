@@ -214,7 +214,7 @@ final class HTTPExchange {
         if requestState == .complete {
             finishRequest()
         } else if isAwaitingContinue {
-            // Close the connection, because the program has declined the body and might parse it as the next request.
+            // Close the connection, because the program has declined the request body and might parse that body as the next request.
             close()
             programEnding = programEnding ?? .finish
         }

@@ -132,7 +132,7 @@ final class HTTP2Codec {
     func sendPing(_ data: HTTP2PingData, isAck isAnswer: Bool) {
         HTTP2FrameAdapter.writeHeader(
             .ping, length: 8, flags: isAnswer ? HTTP2FrameAdapter.acknowledgement : 0, to: &output)
-        // Write the data as an integer, because its `Collection` conformance omits the last byte.
+        // Write the ping data as an integer, because the `Collection` conformance of `HTTP2PingData` omits the last byte.
         output.writeInteger(data.integer)
     }
 

@@ -49,8 +49,9 @@ package struct Keyspace {
 
     /// The commands' changes, in order, if they are recorded.
     package var mutations: [Mutation] = []
-    /// The item index of the key of each leading mutation that sets a string. The eventually consistent store uses these as
-    /// lookup hints: it receives the same keys in the same order, so it usually has them at the same indices.
+    /// The item index of each mutation's key, for as long as `mutations` starts with mutations that set a string. The eventually
+    /// consistent store uses the indices as lookup hints: that store receives the same keys in the same order, so it usually has
+    /// them at the same indices.
     var mutationPositions: ContiguousArray<Int> = []
     /// The approximate size of the values in `mutations`, in bytes.
     var mutationBytes = 0
@@ -137,10 +138,11 @@ package struct Keyspace {
     struct PeerRequirements {
         /// Whether another replica runs release 0.1.0, which would lose consumer groups.
         var hasOlder = false
-        /// The event classes that the replicas publish, and the classes being recorded in the current log entry.
+        /// `wantedEvents` are the classes of keyspace events that the replicas publish. `sharedEvents` are the classes being
+        /// recorded in the current log entry.
         var wantedEvents: KeyEventClasses = []
         var sharedEvents: KeyEventClasses = []
-        /// The event classes for which the log entry being applied carries explicit events.
+        /// The classes of keyspace events that are listed explicitly in the log entry being applied.
         var toldEvents: KeyEventClasses = []
     }
 

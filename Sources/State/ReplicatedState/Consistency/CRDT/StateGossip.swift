@@ -31,7 +31,7 @@ package struct StateGossip: Sendable {
         case joined([UInt8])
         /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled
-        /// A state transfer couldn't tell whether these values were deleted, and has kept them.
+        /// A state transfer has kept these values, because it couldn't tell whether they had been deleted.
         case kept(PossiblyDeletedValues)
         case apply([Mutation])
         /// A peer may have acknowledged more of this replica's changes; see `peerCount`.
@@ -60,14 +60,14 @@ package struct StateGossip: Sendable {
 
     /// The group that these replicas belong to.
     let group: StateGroupID?
-    /// The number of elements from which a delta counts as large. A large delta isn't joined immediately, but is left in
-    /// `deferred` until `join` is called with it.
+    /// The element count at which a delta counts as large. A large delta isn't joined (merged) immediately, but stays in
+    /// `deferred` until it is passed to `joinDeferredDeltas`.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `BackgroundWorkState.isSnapshotRunning`.
     var isSnapshotRunning = false
-    /// The highest current or later epoch of this replica for which a peer has changes that this process didn't make; nil if
-    /// there is none.
+    /// Set if a peer has changes under this replica's name, in the current or a later epoch, that this process didn't make. The
+    /// value is the highest such epoch.
     private(set) var usedEpoch: UInt32?
 
     /// The number of peers up to which repairs aren't rate-limited. With more peers, repairs back off, and only a few replicas
@@ -233,7 +233,7 @@ extension StateGossip {
             return
         }
         if let epoch = store.highestConflictingEpoch(in: digest) {
-            // This replica's disk has lost some of its own changes, so their counters must not be used again.
+            // This replica's disk has lost some changes that the replica made, so the counters of the lost changes must not be reused.
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
@@ -259,9 +259,9 @@ extension StateGossip {
         }
     }
 
-    /// Returns whether another epoch of the replica is still active as a peer. In that case, the new epoch runs from a copy of
-    /// the original's disk, and admitting it would evict the original. A replica that has merely restarted is admitted at one of
-    /// its next digests.
+    /// Returns whether the same replica is still active as a peer under another epoch. If so, `replica` runs from a copy of that
+    /// peer's disk, and admitting `replica` would evict the peer. A replica that has merely restarted is admitted when it sends
+    /// one of its next digests.
     private mutating func hasOtherActiveEpoch(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {

@@ -77,7 +77,7 @@ struct RaftLog {
         return RaftLogPosition(index: index, term: term(at: index) ?? 0)
     }
 
-    /// Returns the index of the entry before the longest run of entries that ends at `index` and fits in `bytes`.
+    /// Finds the longest run of entries that ends at `index` and fits in `bytes`. Returns the index just before that run.
     func indexBeforeSuffix(fittingBytes bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
         while let entry = self[start], entry.approximateSize <= left {

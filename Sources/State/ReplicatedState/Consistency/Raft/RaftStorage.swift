@@ -161,7 +161,7 @@ package struct RaftStorage: Sendable {
                 effects.append(.installed)
             }
             purpose = nil
-        // `awaiting` stays set, so a failed snapshot from the leader is retried.
+        // Leave `awaiting` set, so that writing the leader's snapshot is retried after a failure.
         case .snapshotFailed:
             purpose = nil
             stream = []

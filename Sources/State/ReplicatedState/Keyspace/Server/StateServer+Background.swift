@@ -6,7 +6,7 @@ struct ServerJobState {
     var command: CommandJob?
     /// Parsed requests that are waiting for a lock, in arrival order. Their connections are stalled.
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
-    /// Keys with blocked clients that gained elements from a change that is still being applied in parts.
+    /// Keys that have blocked clients and have gained elements from a change that is still being applied in parts.
     var ready: [(database: Int, key: ByteString)] = []
     /// Long output by client. One piece is sent per event loop turn, before the connection's other output.
     var replies: [ClientID: ArraySlice<UInt8>] = [:]
