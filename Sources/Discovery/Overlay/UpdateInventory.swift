@@ -27,7 +27,8 @@ package struct UpdateInventory: Sendable {
         var held: [UpdateID] = []
         for part in sums.indices where sums[part] != self.sums[part] {
             let some = ids.filter { UpdateInventory.partIndex(of: $0) == part }
-            // Stop when the message is full. The remaining parts are compared in a later round, once these parts match.
+            // Stop when the message is full. The remaining parts (buckets of ids) are compared in a later round, once the parts
+            // in this message match.
             guard held.isEmpty || held.count + some.count <= Limits.gossipIDsInMessage else { break }
             held += some.prefix(Limits.gossipIDsInMessage)
             parts |= 1 << UInt64(part)

@@ -72,7 +72,7 @@ private struct BackgroundDNSLookup {
                 guard let argument else { return nil }
                 let work = Unmanaged<LookupRequest>.fromOpaque(argument).takeRetainedValue()
                 let numbers = BackgroundDNSLookup.addresses(of: work.host)
-                // The reader is closed after a timeout, which must not raise SIGPIPE.
+                // Suppress SIGPIPE, because the reading end of the socket is closed after a timeout.
                 _ = numbers.withUnsafeBytes {
                     send(work.writer, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
                 }

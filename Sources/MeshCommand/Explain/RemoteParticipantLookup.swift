@@ -70,8 +70,8 @@ extension FlowParticipant {
         self.init(instance: told["instance"].text ?? "", end: end)
     }
 
-    /// For a caller that has exited, returns a copy with the callee's policy state, so that it is evaluated as if it were started
-    /// again.
+    /// If this caller has exited, returns a copy with the callee's policy state. The caller is then evaluated as if it had been
+    /// started again.
     func withPolicyState(of callee: FlowParticipant?) -> FlowParticipant {
         guard instance == FlowParticipant.ended, let callee else { return self }
         var caller = self

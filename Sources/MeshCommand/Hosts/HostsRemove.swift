@@ -70,8 +70,8 @@ struct HostsRemove: Command {
             ]
         var (services, failure): ([WorkloadName], String) = ([], "")
         if let domain = DomainHosts.connectIfRunning(paths), domain.key != nil {
-            // Only record a failure here, so that the host is revoked even if its deployment order can't be written, for example
-            // on a full disk.
+            // Record an error here instead of throwing it. The host must be revoked even if its deployment order can't be
+            // written, for example on a full disk.
             do {
                 services = try LostHostFailover.servicesToRestart(fromHost: host.name, domain)
                 try domain.changeHostSettings(host.name, keyID: host.issuerKeyID) {
@@ -85,7 +85,8 @@ struct HostsRemove: Command {
                     + "\n"
             }
         }
-        // Ignore signals, because an interruption between revoking the host and retiring its root would leave the root trusted.
+        // Ignore signals. An interruption after the host is revoked, but before its root key is retired, would leave that root
+        // key trusted.
         if !removal.managerRoots.isEmpty {
             for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
         }

@@ -11,7 +11,7 @@ import Workloads
 struct ListeningPort {
     let port: UInt16
     private let file: String
-    /// The `listen` value to write, or nil if the file already has one for a non-loopback address.
+    /// The `listen` value to write, or nil if the config file already has a `listen` entry for a non-loopback address.
     private let listen: String?
 
     /// - Parameter desired: the port to use if the config file has none, or nil for the first free port.

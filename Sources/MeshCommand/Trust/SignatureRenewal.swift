@@ -35,7 +35,7 @@ enum SignatureRenewal {
                 let order = try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
             else { continue }
             let isFormer = !place.hasPrefix(PlacementOrder.keyPrefix)
-            // Don't renew the removal order of a host that has since rejoined.
+            // Don't renew the signed order that removes a host if that host has since rejoined.
             if case .host(let name, PlacementOrder.removedDuty, _) = order.subject,
                 try isHostAlive(name, runner)
             {
@@ -90,8 +90,8 @@ enum SignatureRenewal {
 
     private static let state = try! WorkloadName(namespace: "mesh", name: "hosts")
 
-    /// Returns the stored order after `key`. Errors end the iteration, because a runner of an earlier release doesn't support
-    /// this request.
+    /// Requests the stored deployment order that follows `key`. Returns `.done` on an error, because a runner of an earlier
+    /// release doesn't support this request.
     private static func nextOrder(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
         (try? runner.sendRequest(.orderAfter(key))) ?? .done
     }

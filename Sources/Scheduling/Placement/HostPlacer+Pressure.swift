@@ -1,6 +1,6 @@
-// Eviction: a host under acute resource pressure hands instances over, one at a time, to hosts without
-// pressure. Each stops here once it is ready there. The interval between evictions lets the measurements show
-// whether more are needed. Instances with volumes or state are never evicted.
+// Eviction: a host under acute resource pressure hands instances over, one at a time, to hosts without pressure. An evicted
+// instance stops on this host once it is ready on the new host. The interval between evictions lets the measurements show whether
+// more evictions are needed. Instances with volumes or a state store are never evicted.
 
 import Primitives
 import Workloads
@@ -11,7 +11,7 @@ extension HostPlacer {
             nextEvictionAt = nil
             return
         }
-        // Let all hosts learn of the pressure first, since any of them may choose the next host.
+        // Delay the eviction until all hosts can have learned of the pressure, since any of them may choose the instance's next host.
         let due =
             handover == nil ? nextEvictionAt ?? now + Limits.disruptionDelay : now + Limits.evictionInterval
         nextEvictionAt = due

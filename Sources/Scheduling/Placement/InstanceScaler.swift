@@ -107,7 +107,8 @@ private struct ResourceDemand {
             Double(used) / Double(aimed * count)
         }
         let first = usageToTargetRatio(used, UInt64(known.count))
-        // When scaling down, assume that each unmeasured instance uses its reservation or the target, whichever is larger.
+        // When scaling down, assume that each unmeasured instance uses its requested resources or the target usage, whichever is
+        // larger.
         let rest = first < 1 ? max(aimed, reserve) * unknown : 0
         let second = usageToTargetRatio(used + rest, count)
         let isSure = (first > 1) == (second > 1) && abs(second - 1) > InstanceScaler.tolerance

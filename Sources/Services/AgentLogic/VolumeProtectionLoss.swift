@@ -1,4 +1,4 @@
-// A volume that loses copies, takeover or backups through a change of specs.
+// A volume that loses a protection (copies, automatic failover or backups) because workload specs change.
 
 import Identity
 import Workloads
@@ -20,8 +20,8 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
     /// Returns the volumes that lose a protection.
     ///
     /// - Parameters:
-    ///   - current: the specs of all current orders.
-    ///   - changed: the specs that will replace some of them.
+    ///   - current: the specs of all current deployment orders.
+    ///   - changed: the specs that will replace some of the current specs.
     package static func losses(from current: [WorkloadSpec], to changed: [WorkloadSpec])
         -> [VolumeProtectionLoss]
     {

@@ -29,18 +29,19 @@ package struct VolumeStartCheck {
     package var isInUse = false
     /// Whether there is evidence, other than its lineage record, that this host has had the volume.
     package var wasHere = false
-    /// Whether the order was written for another machine with this host's name.
+    /// Whether the deployment order was written for another machine that has the same host name.
     package var isOtherMachine = false
-    /// The epoch of the order that makes this host the volume's home; nil if no such order is known.
+    /// The epoch (a counter of home host changes) of the deployment order that makes this host the volume's home. Nil if no such
+    /// order is known.
     package var epoch: UInt64?
 
     package init(sighting: DirectoryState?) { self.sighting = sighting }
 
-    /// Checks the directory against its stored record.
+    /// Checks the directory against the stored record of its lineage (version history).
     ///
-    /// - Parameter nonce: a random number, for a new lineage ID or point.
-    /// - Returns: the record to store, with a `hold` if the volume must not be used. If the record has a `markerToWrite`, write
-    ///   that marker to the directory first.
+    /// - Parameter nonce: a random number, used for a new lineage ID or version.
+    /// - Returns: the record to store, with `hold` set if the volume must not be used. If the record has a `markerToWrite`, write
+    ///   that marker to the directory before storing the record.
     package func examineDirectory(_ stored: VolumeLineageRecord?, nonce: UInt64) -> VolumeLineageRecord {
         var record: VolumeLineageRecord = stored ?? VolumeLineageRecord()
         record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
@@ -67,8 +68,8 @@ package struct VolumeStartCheck {
         return record
     }
 
-    /// Assigns a lineage to a volume that has none: a new volume, one from an earlier release, or one whose record was lost.
-    /// Returns a start blocker if the volume's data seems to be missing.
+    /// Assigns a lineage (version history) to a volume that has none: a new volume, one from an earlier release, or one whose
+    /// lineage record was lost. Returns a reason to block the start if the volume's data seems to be missing.
     private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64)
         -> VolumeLineageRecord.StartBlocker?
     {
@@ -97,8 +98,8 @@ package struct VolumeStartCheck {
             guard marker.point == marked || marked.isOlder(than: marker.point) else {
                 return .init(.older, host: holder)
             }
-            // Adopt a later point from the marker. The marker is written before the record, and the disk with the record may have
-            // been rolled back separately.
+            // If the directory's marker has a later version than the record, use the marker's version. The marker is written
+            // before the record, and the disk with the record may have been rolled back separately.
             if lineage.point.isOlder(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
@@ -121,29 +122,29 @@ package struct VolumeStartCheck {
             } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.isSuccessor(of: own) {
                 return .init(.foreign, host: other.host)
             } else if other.isChosen, own.point.isOlder(than: lineage.point) {
-                // A copy that a user has restored has a new lineage ID, but retains its point.
+                // A copy that a user has restored gets a new lineage ID, but retains its version (`point`).
                 return .init(.behind, host: other.host)
             }
         }
         return nil
     }
 
-    /// Returns whether both sides of a partition have chosen a home host for the same epoch, and the order names this host. See
-    /// `HomeConflictResolver`.
+    /// Returns whether this host has won a conflict over the volume: both sides of a network partition chose a home host for the
+    /// same epoch, and the deployment order names this host. See `HomeConflictResolver`.
     private func hasWonHomeConflict(_ record: VolumeLineageRecord, against other: VolumeLineage) -> Bool {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
-        // An adopted copy of the same lineage can't win before it is used, because it is only an older state of the other home
-        // host's data.
+        // A volume that was created from a copy with the same lineage (version history) can't win the conflict before it is used.
+        // Until then, the volume is only an older state of the other home host's data.
         if let over = record.chosenOver {
             return own.id != other.id && [epoch, over + 1].allSatisfy { $0 == other.point.epoch }
         }
         return record.wasChosen && own.point.epoch == other.point.epoch && own.point.epoch <= epoch
     }
 
-    /// Returns a record that accepts the directory as the volume, whatever it contains. The new lineage ID makes every other host
-    /// set its copy aside.
+    /// Returns a record that accepts the directory as the volume, whatever it contains. The record has a new lineage (version
+    /// history) ID, which makes every other host set its copy aside under another name.
     ///
-    /// - Parameter highest: the highest epoch of the order and of all the volume's copies and directories.
+    /// - Parameter highest: the highest epoch among the deployment order and all the volume's copies and directories.
     package func recordAcceptingDirectory(
         _ stored: VolumeLineageRecord?, highestEpoch highest: UInt64, nonce: UInt64
     )
@@ -164,8 +165,8 @@ extension VolumeLineageRecord {
     /// Creates the record of a volume that was created from a copy.
     ///
     /// - Parameters:
-    ///   - lineage: the copy's lineage; nil if an earlier release sent the copy.
-    ///   - highest: the highest epoch of the order and of all the volume's copies and directories.
+    ///   - lineage: the copy's version history; nil if an earlier release sent the copy.
+    ///   - highest: the highest epoch among the deployment order and all the volume's copies and directories.
     package init(adopting lineage: VolumeLineage?, over highest: UInt64, nonce: UInt64) {
         self.init()
         self.lineage =

@@ -54,8 +54,9 @@ package struct EgressPolicy: Sendable {
 
     package func allowedPorts(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
 
-    /// Returns whether a name's other records (SRV, MX, TXT, …) may be queried. The name must be resolvable, or match a listed
-    /// name apart from service labels, as `_mongodb._tcp.example.com` and `example.com` match each other.
+    /// Returns whether the workload may query a name's non-address DNS records (SRV, MX, TXT, …). The workload must be allowed to
+    /// resolve the name, or the name must match an `egress` name when service labels are ignored. For example,
+    /// `_mongodb._tcp.example.com` matches `example.com`, and vice versa.
     package func mayQueryNonAddressRecords(_ name: String) -> Bool {
         let owner = EgressPolicy.nameWithoutServiceLabels(of: name)
         return mayResolve(name)
@@ -101,8 +102,8 @@ package struct EgressPolicy: Sendable {
         return (Array(usable), given)
     }
 
-    /// Returns whether `host` may resolve to `address`. An internal address must be allowed literally, by its own entry or a
-    /// network's, on one of the name's ports.
+    /// Returns whether `host` may resolve to `address`. If the address is internal, `egress` must list that address or a network
+    /// that contains it, on one of the ports allowed for `host`.
     package func allowsResolving(_ host: String, to address: IPAddress) -> Bool {
         guard mayResolve(host) else { return false }
         guard address.isInternal else { return true }
@@ -122,7 +123,7 @@ package struct EgressPolicy: Sendable {
         return true
     }
 
-    /// The rule that allows `endpoint`, for records.
+    /// Returns the rule that allows `endpoint`, as text for flow records.
     package func ruleDescription(for endpoint: Endpoint) -> String? {
         grant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
@@ -157,7 +158,8 @@ package struct EgressPolicy: Sendable {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 
-    /// Takes over the open flows of the previous configuration's policy, and those of its grants whose `egress` entries still exist.
+    /// Copies the open flows from `predecessor`, the previous configuration's egress policy. Also copies each grant whose
+    /// `egress` entry still exists.
     package mutating func inheritFlowsAndGrants(from predecessor: EgressPolicy) {
         flows = predecessor.flows
         for (range, grant) in predecessor.grants where lines.contains(grant.line) && grants[range] == nil {

@@ -120,7 +120,8 @@ extension Authorizer {
             let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
             let question: PolicyQuery = queryIncludingPortAliases(
                 .forFlow(from: peer, to: standing.subject, named))
-            // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override them.
+            // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override those
+            // request rules.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])

@@ -5,7 +5,7 @@ import Primitives
 package struct InstanceLoad: Hashable, Sendable {
     /// The number of inbound and outbound flows that the instance's sidecar has open.
     package var flows: UInt32
-    /// The sequence number that the callee has assigned to the receiving caller.
+    /// The sequence number that the callee has assigned to the caller that receives this report.
     package var caller: UInt32
 
     package init(flows: UInt32, caller: UInt32) {

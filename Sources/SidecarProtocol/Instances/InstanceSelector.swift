@@ -50,7 +50,7 @@ package struct InstanceSelector {
     /// Returns the candidate that should receive the flow, or nil if there is none.
     ///
     /// - Parameters:
-    ///   - split: the weights of the callee's versions, and the flow's point among them.
+    ///   - split: the weights of the callee's versions, and the number (`point`) that selects a version for this flow.
     ///   - chances: the random number generator.
     package static func selectCandidate(
         from all: [Candidate], split: (shares: VersionShares, point: UInt64)? = nil,

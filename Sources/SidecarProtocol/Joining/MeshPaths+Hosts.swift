@@ -1,7 +1,7 @@
 import Workloads
 
 extension MeshPaths {
-    /// The file with the root key of a host that has joined, with which it is or may become a manager.
+    /// The root key file of a host that has joined the domain. With this key, the host is a manager or may become one.
     package var managerKeyFile: String { trustDirectory + "/manager.key" }
     /// The file that lists the hosts admitted by this host's root. It is stored in the issuer's directory, and so moves with it.
     package var hostsFile: String { issuerDirectory + "/hosts" }

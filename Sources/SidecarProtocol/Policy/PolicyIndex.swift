@@ -152,7 +152,8 @@ struct PolicyIndex: Sendable {
                 if rules[Int(index)].matchesAllFlows(of: rule) { found = index }
             }
         }
-        // A covering rule is filed under a condition that this rule also has, so only those conditions need to be searched.
+        // A rule that matches all flows of `rule` is indexed under one of `rule`'s own conditions, so only those conditions need
+        // to be searched.
         let conditions = Set(rule.conditionKinds.joined())
         for from in matchingPatternIDs(from) {
             for to in matchingPatternIDs(to) {
@@ -175,7 +176,7 @@ struct PolicyIndex: Sendable {
         matchingPatternIDs(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
 
-    /// Returns the numbers of the patterns that are equal to or wider than `pattern`.
+    /// Returns the IDs of the patterns that match every name that `pattern` matches, including `pattern` itself.
     private func matchingPatternIDs(_ pattern: IdentityPattern) -> [UInt64] {
         func internedID(_ part: IdentityPattern.NameComponent) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }

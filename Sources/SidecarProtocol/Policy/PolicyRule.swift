@@ -12,22 +12,24 @@ package struct PolicyRule: Hashable, Sendable {
         package var name: String { self == .allow ? "allow" : "deny" }
     }
 
-    /// The subject of a rule. A policy stores each kind in its own list, so that releases that don't know a kind can skip it.
+    /// The kind of traffic that a rule applies to. A policy stores each kind in its own list, so that releases that don't know a
+    /// kind can skip it.
     package enum Kind: String, CaseIterable, Sendable {
         case flows, channels, requests
     }
 
     /// The conditions on one end of a flow. All must hold.
     package struct WorkloadMatcher: Hashable, Sendable {
-        /// The patterns of which the workload's name must match one. `namespace/*` matches a whole namespace, and `*/*` any workload.
+        /// The workload's name must match one of these patterns. `namespace/*` matches a whole namespace, and `*/*` any workload.
         package var patterns: [IdentityPattern]
         /// The certificate must have all of these labels.
         package var labels: [String: String] = [:]
-        /// The version prefixes of which the workload's version must match one, or nil for any version. See `VersionPrefix`.
+        /// The workload's version must match one of these prefixes. Nil matches any version. See `VersionPrefix`.
         package var versions: [String]?
-        /// The SHA-256 digests of which the workload's executable must match one, or nil for any executable.
+        /// The workload's executable must have one of these SHA-256 digests. Nil matches any executable.
         package var executables: [[UInt8]]?
-        /// Whether a digest reported only by the workload's own sidecar also matches. Written as `self` in a policy file.
+        /// Whether an executable's digest also matches if only the workload's own sidecar reports it. Written as `self` in a
+        /// policy file.
         package var believesOwnWord = false
 
         package init(_ patterns: [IdentityPattern]) { self.patterns = patterns }
@@ -70,7 +72,7 @@ package struct PolicyRule: Hashable, Sendable {
     /// The destination ports that the rule matches, or nil for any port.
     package var ports: [UInt16]?
     package var `protocol`: FlowProtocol?
-    /// The topics of which the callee's certificate must grant one, or nil for no such condition.
+    /// The callee's certificate must grant one of these topics. Nil if the rule has no such condition.
     package var topics: [String]?
     /// The Redis-style channel patterns to which the rule is limited, for messages from `from` to subscribers in `to`. Such a
     /// rule has no ports or topics. Nil in other kinds of rules.
@@ -130,7 +132,8 @@ package struct PolicyQuery: Hashable, Sendable {
     /// Alternative descriptions of the same flow. A rule that denies any of them denies the flow, and a rule that allows one of
     /// them is sufficient.
     package var beside: [PolicyQuery] = []
-    /// Whether allow rules apply to this query when it is an alternative in `beside`. Deny rules always apply.
+    /// Whether allow rules apply to this query when it is listed in another query's `beside`, as an alternative description of
+    /// the flow. Deny rules always apply.
     package var mayAllow = true
     /// Whether the callee authorizes each HTTP request of the flow. Nil if this end doesn't know, and leaves the check to the callee.
     package var isInspected: Bool?

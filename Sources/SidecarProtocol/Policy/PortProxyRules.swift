@@ -109,8 +109,8 @@ extension PolicyQuery {
         guard from.workload.isSystemWorkload else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
-            // Apply only the deny rules for outside clients. A rule that allows them at a workload's published ports doesn't open
-            // the workload's sites.
+            // Of the rules for outside clients, apply only the deny rules. A rule that allows outside clients at a workload's
+            // published ports doesn't give access to the workload's sites.
             var clients = PolicyQuery(from: outside, to: to, port: port)
             clients.mayAllow = false
             question.beside = [clients]
@@ -137,7 +137,8 @@ extension PolicyQuery {
         guard let way = configuration.forwardingTarget(of: publication) else { return entry }
         var question = PolicyQuery(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        // Rules that name a workload's port relay also apply to the gateway that has replaced it.
+        // The gateway has replaced the port relay (the workload that opened published ports in earlier releases). So rules that
+        // name a workload's port relay also apply to the gateway.
         let portRelay = PolicyQuery(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]
         return question
@@ -161,8 +162,9 @@ extension Authorizer {
         return applyPolicy(question, to: named, at: now)
     }
 
-    /// Returns the policy's denial, if any, of forwarding an outside client to an instance that reported `port`. The policy's
-    /// request rules for outside clients can be enforced only if that instance inspects requests and knows their origin.
+    /// Returns a denial if the policy forbids forwarding an outside client to the instance that reported `port`, or else nil. The
+    /// policy's request rules for outside clients can be enforced only if that instance inspects HTTP requests and knows where
+    /// they come from.
     package func outsideClientForwardingDenial(
         toForward line: PortPublication, to port: PortVerdicts.Port, at now: Now
     ) -> Decision? {

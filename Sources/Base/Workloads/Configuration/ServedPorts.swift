@@ -31,8 +31,8 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [("balance", .text("connection"))] : []))
     }
 
-    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. In a workload that serves, the name
-    /// resolves to the instance itself.
+    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. If the workload serves ports, its name
+    /// resolves to the querying instance instead.
     package var callsOwnInstances: Bool {
         accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
     }
@@ -124,8 +124,8 @@ extension ConfigurationKey {
             file.targets[port] = flags.targets[port]
             file.network.lastPorts[port] = flags.network.lastPorts[port]
         }
-        // Merge the HTTP ports, because a flag without a protocol must not turn off request inspection for a program that
-        // trusts the Mesh-Caller header.
+        // Merge the HTTP ports instead of replacing them. A flag that names no protocol must not turn off request inspection,
+        // because the program may trust the Mesh-Caller header.
         file.httpPorts.merge(flags.httpPorts) { _, flag in flag }
         file.portsBalancedByConnection.subtract(flags.httpPorts.keys)
         file.portsBalancedByConnection.formUnion(flags.portsBalancedByConnection)

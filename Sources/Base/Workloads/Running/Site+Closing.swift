@@ -4,8 +4,8 @@
 import Primitives
 
 extension Site {
-    /// A network that matches no client. Hosts of earlier releases support the `from` key, so they also deny all clients of such
-    /// a site.
+    /// A network that matches no client. Earlier releases support the `from` key too, so their hosts also deny all clients of a
+    /// site that is restricted to this network.
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
 
     /// Whether the site restricts access, by client network, password or login.

@@ -193,8 +193,8 @@ extension SidecarCore {
 
     private mutating func adoptPolicy(_ policy: SignedPolicy) {
         let asksAgain = authorizer.policy?.requiresBeacons != true && !policy.document.freshnessKeys.isEmpty
-        // When a new policy starts to require freshness beacons, grant a grace period, because open flows didn't need a beacon
-        // before. At startup there are no such flows.
+        // Grant a grace period when a new policy starts to require beacons (signed proofs that the policy is current). Flows that
+        // are already open didn't need a beacon before. At startup there are no such flows.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.startFreshnessGracePeriod(at: now.monotonic)
         }
@@ -270,8 +270,8 @@ extension SidecarCore {
 
     // MARK: Policy agreement with peers
 
-    /// Renews the leases of peers that had already reported the policy that this sidecar has just adopted. Each lease runs from
-    /// the time of the peer's report.
+    /// Renews the leases of peers that use the policy that this sidecar has just adopted, and that reported so earlier. Each
+    /// lease is counted from the time of the peer's report.
     private mutating func recheckPolicyAgreement() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }

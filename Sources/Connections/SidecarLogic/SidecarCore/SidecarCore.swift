@@ -40,7 +40,8 @@ package struct SidecarCore {
     /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
     package var statement: InstanceAddressInfo?
     var ownInstanceAddress: UInt32?
-    /// The paused connection attempts that wait for a session with an instance, and the virtual address of each target.
+    /// The paused connection attempts that are waiting for a session with a target instance, each mapped to the target's virtual
+    /// address.
     var instanceDials: [HeldDialID: UInt32] = [:]
     var addresses: VirtualAddressTable?
     /// The virtual address table saved by the previous sidecar process. It is adopted once the trust domain is known.
@@ -91,7 +92,8 @@ package struct SidecarCore {
     var timers = TimerQueue<Timer, MonotonicTime>()
     var lastLink: UInt64 = 0
     var isStopping = false
-    /// The policy's traffic splits, and the random source for load balancing.
+    /// The policy's traffic splits: for each workload, the weights of its versions. `chances`, below, is the random source for
+    /// load balancing.
     var splits: [WorkloadName: VersionShares] = [:]
     var chances: SeededRandom
     /// The number of calling peers so far, which is the sequence number for the next one.
@@ -103,7 +105,8 @@ package struct SidecarCore {
     var isLeaving = false
     /// Whether the program has exited and its remaining bytes are being delivered.
     var isDraining = false
-    /// The authorization data of the flows that the current input has cut, for those whose sockets may still deliver received bytes.
+    /// The authorization data of flows that were cut while handling the current input. Covers the flows whose sockets may still
+    /// deliver received bytes.
     var cutSubjects: [FlowHandle: FlowAuthorizationContext] = [:]
     /// The state of the policy exchange with peers and the node. Nil until the first certificate arrives.
     var exchange: PolicyExchange<PolicySource>?
@@ -371,7 +374,7 @@ extension SidecarCore {
         var problem: String?
         var routes = CalleeBalancingState()
         var held = PausedConnectionAttempts()
-        /// The ports of an instance that is being replaced. Flows to them wait for the replacement.
+        /// The ports served by an instance that is being replaced. Flows to these ports wait for the replacement instance.
         var awaited: Set<ServicePort> = []
     }
 
@@ -382,7 +385,8 @@ extension SidecarCore {
             case workload(String)
             case version(VersionPrefix)
             case list
-            /// A single instance. `otherwise` is resolved outside the mesh if no instance has the label.
+            /// A single instance, selected by its label. If no instance has that label, the name `otherwise` is resolved outside
+            /// the mesh.
             case instance(String, otherwise: String?)
         }
 
@@ -411,7 +415,7 @@ extension SidecarCore {
         /// A caller's query for the program's listening ports.
         struct PortQuery {
             var number: UInt64
-            /// Whether the ports have been scanned since the query arrived.
+            /// Whether the program's listening ports have been scanned since the query arrived.
             var isSeen = false
         }
 
@@ -431,7 +435,8 @@ extension SidecarCore {
         var session: SessionPeer?
         var peer: Authorizer.Peer?
         var establishedAt: MonotonicTime
-        /// The number of failed dials before this session. The count is restored if the peer refuses this workload.
+        /// The number of failed dials before this session was established. The failure count returns to this value if the peer
+        /// refuses this workload.
         var earlierFailures: UInt64 = 0
         var path = SessionConnectionPath.direct
         /// The reason why the session doesn't use the direct path, or nil if it does.
@@ -440,7 +445,7 @@ extension SidecarCore {
         var isRetired = false
         /// The sequence number of the peer's trust bundle, or nil until the peer reports it. Peers of release 0.1.0 never report it.
         var peerBundle: UInt64?
-        /// The local ports listed in the peer's `calls`, or nil until it sends them.
+        /// This workload's ports that the peer lists in its `calls`, or nil until the peer sends that list.
         var interest: CalledPorts?
         /// The peer's pending port query.
         var question: PortQuery?
@@ -457,7 +462,7 @@ extension SidecarCore {
         var replicaPermit: FlowPermit?
         /// When the wait for a message from the remote replica started.
         var stateAwaited: MonotonicTime?
-        /// The ports whose denial has been recorded in `deniedEpoch`.
+        /// The ports for which a denial was already recorded during `deniedEpoch`.
         var denied: Set<ServicePort> = []
         var deniedEpoch: UInt64 = 0
     }
@@ -477,9 +482,9 @@ extension SidecarCore {
         var link: LinkID?
         var stream: StreamID?
         var permit: FlowPermit?
-        /// Whether the flow's data is held back until acceptance, so that another instance can be tried.
+        /// Whether the flow's data is held back until an instance accepts the flow, so that another instance can be tried.
         var isOffered = false
-        /// The sessions whose instance refused the flow, and the last reason.
+        /// The sessions with instances that have refused the flow. `refusal`, below, is the reason for the last refusal.
         var refusals: Set<LinkID> = []
         var refusal: CloseReason?
         var rule = ""

@@ -24,7 +24,7 @@ final class LinkSocket: SocketHandler {
     /// The socket's descriptor, or -1 after it has been closed.
     private(set) var descriptor: Int32
     private let events: SocketEventDispatcher
-    /// The handler of the socket's events. The reference is strong until the socket closes, so that the link can still send
+    /// The handler of the socket's events. The reference is strong until the socket closes, so that the handler can still send
     /// GOODBYE after its other owners have released it.
     private var user: (any LinkSocketHandler)?
 
@@ -32,8 +32,8 @@ final class LinkSocket: SocketHandler {
     private(set) var unsentByteCount = 0
     /// Whether the socket accepts more output. Becomes false at `outputBytesMaximum` unsent bytes, and true again at `outputBytesLow`.
     private(set) var hasRoom = true
-    /// Whether a slow link still has unsent stream data in the kernel. Writing pauses meanwhile, because the kernel would accept
-    /// far more data than it can send soon.
+    /// Whether the kernel still has unsent stream data for a slow connection. Writing pauses meanwhile, because the kernel would
+    /// accept far more data than it can send soon.
     private(set) var hasTurnQueued = false
     private var awaitsRoom = false
     private var pacing = TCPSendPacer()

@@ -51,8 +51,8 @@ package enum OperatorRoleChecks {
         }
     }
 
-    /// Returns a finding if this host could take part in deployments but doesn't yet. Under an earlier release, the inviting host
-    /// took part only after its first `mesh apply`.
+    /// Returns a finding if this host could take part in deployments but doesn't yet. In an earlier release, a host that had
+    /// invited others took part only after its first `mesh apply`.
     private static func participationFindings(_ paths: MeshPaths) -> [Finding] {
         guard DomainHosts.canJoinDeployments(paths),
             FileStatus(paths.managedWorkloadDirectory(.domainStore)) == nil,

@@ -27,7 +27,7 @@ package struct PolicyUploader: ~Copyable {
         }
         try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
-        // Try again, because a node that started meanwhile may have read the previous policy.
+        // Try to connect again, because a node that started meanwhile may have read the previous policy from disk.
         guard let link = try PolicyUploader(paths) else { return false }
         try link.upload(policy)
         return true
@@ -77,7 +77,7 @@ package struct PolicyUploader: ~Copyable {
     /// Sends a beacon (a signed proof that the policy is current). Returns false if the node doesn't respond.
     package func send(beacon: [UInt8]) throws(CommandError) -> Bool {
         client.send(.policy(.beacon(beacon)))
-        // The answer to a following status request confirms that the beacon was read.
+        // Send a status request after the beacon. The node's answer confirms that it has read the beacon.
         client.send(.status)
         while true {
             switch client.receive(within: 5) {

@@ -22,7 +22,7 @@ package enum StoredPolicies {
             let bytes = try FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
-                // Skip a policy signed by a removed manager. The policy that removes that manager is still to arrive.
+                // Skip a policy signed by a removed manager. The newer policy that removes that manager hasn't arrived yet.
                 if files.bundle.isVoidedByRootRemoval(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
@@ -45,8 +45,8 @@ package enum StoredPolicies {
         return CompiledPolicy(document, head: first.head)
     }
 
-    /// Returns the IDs of the revoked issuer, operator and policy keys. An unreadable policy is skipped, because receivers check
-    /// anything signed here against their own policy.
+    /// Returns the IDs of the revoked issuer, operator and policy keys. An unreadable policy file is skipped, because whoever
+    /// receives something signed on this host checks it against their own policy.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

@@ -145,15 +145,15 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// Records the project's identity. Call this before the project gets orders or volumes.
+    /// Records the project's identity. Call this before creating the project's deployment orders or volumes.
     package func recordProjectIdentity(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
         let projects = KnownProjects(paths)
         var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
         let names: [String] = workloads.map(\.spec.workload.name)
-        // Also update the directory of services that were removed from the file, so that they don't retain a claim on the
-        // previous checkout's data.
+        // Also update the recorded directory of each service that was removed from the compose file. Otherwise such a service
+        // would still claim the previous checkout's data.
         let former = Set(names.compactMap { notes.serviceDirectories[$0] })
         for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
             notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
@@ -179,7 +179,8 @@ package struct LoadedComposeProject {
             // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
             // directory on another host.
             let isOwn = StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec == nil
-            // A project received from another machine is expected to be in a different directory here than where it was first applied.
+            // For a project received from another machine, the directory on this host is expected to differ from the directory
+            // where the project was first applied.
             if let received, !isOwn || !hasWritableProjectBindMounts(spec) || directory == received.directory
             {
                 continue
@@ -227,7 +228,7 @@ package struct LoadedComposeProject {
         }.map(\.0)
     }
 
-    /// The project's services that another file may still define.
+    /// Returns the project's deployed services that another compose file may still define.
     package func servicesOfOtherFiles(in paths: MeshPaths) -> Set<WorkloadName> {
         let senders: [String: String] = KnownProjects(paths).localMetadata(ofNamespace: plan.namespace)
             .serviceDirectories
@@ -236,8 +237,9 @@ package struct LoadedComposeProject {
                 return FileStatus(spec.source) != nil
                     && FilePath.resolvingSymlinks(spec.source) != FilePath.resolvingSymlinks(source)
             }
-            // Treat another directory of the sender as a separate file only if the service has no writable bind mounts there. All
-            // the sender's directories map to one directory on this host, so their mounts would be mixed.
+            // A service from another directory of the sending machine counts as coming from another file only if it has no
+            // writable bind mounts in that directory. All of that machine's directories map to one directory on this host, so
+            // their mounts would be mixed.
             let sender: String = senders[name.name] ?? received.origin
             return !isOfSameFile(spec) || sender != received.origin && !hasWritableProjectBindMounts(spec)
         }

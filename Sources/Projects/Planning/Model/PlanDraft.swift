@@ -41,7 +41,8 @@ final class PlanDraft {
 
     // MARK: Deployment orders
 
-    /// Returns the workload's order after the planned operations, or nil if the workload has no order or is removed.
+    /// Returns the subject of the workload's deployment order, as it will be after the planned operations. Returns nil if the
+    /// workload has no order or is removed.
     func plannedSubject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
         let subject: PlacementOrder.Subject? = planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
         return subject?.spec == nil ? nil : subject
@@ -70,8 +71,8 @@ final class PlanDraft {
         var keys: [WorkloadName: String] = SnapshotGroupPlanner(among: facts.domain?.view.hosts ?? [])
             .groupKeys(
                 for: all.filter { !$0.placement.home.isEmpty })
-        // Keep the key of a workload whose home host is changing. A new key would reissue the workload's stale deployment order,
-        // and the agent would then no longer detect and repair that order.
+        // Keep the volume group key of a workload whose home host is changing. A new key would reissue the workload's stale
+        // deployment order, and the agent would then no longer detect and repair that order.
         for spec in SnapshotGroupPlanner.specsWithConflictingHomes(in: current)
         where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group

@@ -1,7 +1,8 @@
 // Handles a predecessor: the old version of a single-instance workload, which keeps serving while its successor starts.
 //
-// The successor takes the slot. The predecessor moves to a number above all that a placer assigns, so the placer sees only the
-// successor. The predecessor is stopped once the successor has passed its trial, and gets the slot back on a rollback.
+// The successor takes over the slot (the instance number). The predecessor moves to a higher number than any that a placer
+// assigns, so the placer sees only the successor. The predecessor is stopped once the successor has passed its trial period, and
+// gets the slot back on a rollback.
 
 import Identity
 import Placement
@@ -20,7 +21,7 @@ extension InstanceSupervisor {
         kept[other] = entry
     }
 
-    /// Stops the old instances whose successors have passed their trial, have completed, or no longer exist.
+    /// Stops each old instance whose replacement has passed its trial period, has run to completion, or no longer exists.
     mutating func stopReplacedInstances(at now: MonotonicTime) -> [Action] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
             let successor = instanceStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]

@@ -174,7 +174,7 @@ extension Limits {
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
     static let markingDuration: MonotonicTime.Duration = .seconds(10)
     static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
-    /// The time limit for the final volume copies, counted from the handover's deadline. It expires ten seconds before the
-    /// systemd unit's stop timeout.
+    /// The time limit for the final volume copies, counted from the deadline for handing workloads over to other hosts. This
+    /// limit expires ten seconds before the systemd unit's stop timeout.
     static let closingDuration: MonotonicTime.Duration = .seconds(65)
 }

@@ -70,7 +70,7 @@ struct LogDirectoryReader {
     mutating func advance() -> Bool {
         while let entry = nextRawEntry() {
             guard let line = OutputLine(entry), filter?.matches(line.text) != false else { continue }
-            // With a filter, a matching fragment is treated as a complete line.
+            // When a filter is set, a partial line that matches is treated as a complete line.
             next = filter == nil || line.isWhole ? line : OutputLine(line.encodedEntry(isWhole: true)[...])
             return true
         }
@@ -135,8 +135,8 @@ struct LogDirectoryReader {
         }
     }
 
-    /// Appends the files that were created by a rotation, and returns whether there are any. The current file stays first,
-    /// because it may have grown between the last read and its renaming.
+    /// Appends the files that log rotation has created to `files`, and returns whether there are any. The current file stays at
+    /// the front, because it may have grown after the last read and before it was renamed.
     private mutating func followRotation() -> Bool {
         let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }

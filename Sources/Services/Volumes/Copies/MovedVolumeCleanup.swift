@@ -50,7 +50,8 @@ package enum MovedVolumeCleanup {
     package static func setAsideUnusedRestores(
         restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths
     ) throws {
-        // Require a response from the home host itself, because a newly started runner assumes that a lost host is alive.
+        // Ask the home host itself instead of relying on the runner's view, because a newly started runner assumes that a lost
+        // host is alive.
         guard let used = try lineagesAtHome(of: group, paths) else { return }
         let lineages = LineageRecords(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
@@ -68,8 +69,8 @@ package enum MovedVolumeCleanup {
         }
     }
 
-    /// Returns the volumes that are unchanged since they were last copied to the new home host, and from which that host's data
-    /// descends.
+    /// Returns the volumes that meet two conditions: the volume hasn't changed since it was last copied to the new home host, and
+    /// that host's data descends from it.
     private static func unchangedVolumes(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String] {
         let directory: String = SnapshotStore.directory(.own, of: group.volumes, in: paths)
         guard let sent = SentSnapshot(to: group.home, in: directory), !sent.lineages.isEmpty,
@@ -85,8 +86,8 @@ package enum MovedVolumeCleanup {
         }.map(\.key)
     }
 
-    /// Returns whether the volumes are unchanged since a move sent them, and the new home host's data descends from them. Descent
-    /// isn't checked if that host runs a release without lineages.
+    /// Returns whether the volumes are unchanged since they were moved to the new home host, and that host's data descends from
+    /// them. The second condition isn't checked if that host runs a release without lineages (version histories).
     private static func isFullyTransferred(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
         guard let receipt = try? FileContent.read(CopySender.moveReceiptPath(group, paths), atMost: 1_024),
             receipt == (try? CopySender(ofFormer: group, paths))?.moveReceipt(from: group.home)
@@ -94,7 +95,7 @@ package enum MovedVolumeCleanup {
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
         let own: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
         // Require a lineage (version history) for each existing data volume. A directory on a reattached disk may have lost its
-        // lineage, and descent then can't be proved.
+        // lineage. Nothing then proves that the new home host's data descends from that directory.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
             own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }

@@ -249,12 +249,12 @@ package struct EditWriter {
 }
 
 extension FileEdits.Edit {
-    /// Returns the state of the home host's file. The hashing size limit is raised to cover the user's hashed versions, so that
-    /// the files can be compared.
+    /// Returns the state of the file on the home host. The size limit for hashing is raised to cover those of `before` and
+    /// `after` that have a hash, so that the file can be compared with them.
     fileprivate func currentState(at place: FileLocation) -> FileState? {
         let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
         let limit: Int = max(FileState.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))
-        // When comparing unedited files, pass the known state, so that only files whose size or time differs are read.
+        // If the user hasn't edited the file, pass its known state, so that the file is read only if its size or time differs.
         return FileState(place.name, in: place.parent, known: before == after ? after : nil, upTo: limit)
     }
 }

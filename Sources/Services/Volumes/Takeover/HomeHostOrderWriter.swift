@@ -1,5 +1,6 @@
-// Writes the deployment orders that the `VolumeController` decides on: failover after a lease expires, returning to the newest
-// data after a stale order, the winner of `HomeConflictResolver`, and the group keys of `SnapshotGroupPlanner`.
+// Writes the deployment orders that the `VolumeController` decides on. These orders fail a service over after its lease expires,
+// move it back to its newest data after a stale order, move it to the host that `HomeConflictResolver` chose, or set the volume
+// group keys that `SnapshotGroupPlanner` computed.
 
 import AgentLogic
 import HostClient
@@ -25,8 +26,8 @@ package enum HomeHostOrderWriter {
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
-    /// Re-signs orders with new group keys. The orders keep their position in time order, so that a command or takeover that this
-    /// host hasn't seen yet still wins.
+    /// Signs deployment orders again with new volume group keys. Each order keeps its position in the timeline, so that a command
+    /// or failover that this host hasn't seen yet still takes precedence.
     package static func updateGroupKeys(_ job: VolumeJob, to keys: [WorkloadName: String], _ paths: MeshPaths)
         throws
     {
@@ -38,13 +39,14 @@ package enum HomeHostOrderWriter {
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
             else { continue }
             let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
-            // Skip a version that is on trial. The order to which it would fall back has the very next timestamp.
+            // Skip a version that is still in its trial period. In that case `former`, the deployment order for a rollback, has
+            // the timestamp right after that of `order`.
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
             _ = try hosts.sendToRunner(.place(signer.orderSignedAgain(order)))
-            // Resubmit the real previous order, because a rollback needs it. The runner would otherwise treat the order that was
-            // just replaced as the previous one.
+            // Resubmit `former` as the previous deployment order, because a rollback needs it. Otherwise the runner would treat
+            // the order that was just replaced as the previous one.
             _ = try hosts.sendToRunner(.placeFormer(signer.orderSignedAgain(former)))
         }
     }
@@ -55,8 +57,8 @@ package enum HomeHostOrderWriter {
         guard let hosts = DomainHosts.connectIfSynced(paths),
             let first = try hosts.volumeGroups().first(where: job.matchesGroup)
         else { return nil }
-        // Without a failover lease, verify that the new home host may run the service. This job rests on a single host status,
-        // and any host can write a status.
+        // Unless the service has a failover lease, verify that the new home host may run the service. This job is based on a
+        // single host's status report, and any host can write such a report.
         guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
             throw CommandError(
                 "\(home) claims newer data, but wasn't invited to run the service, "

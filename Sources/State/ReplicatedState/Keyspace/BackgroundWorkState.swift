@@ -92,11 +92,11 @@ struct KeyLock {
 
 /// A keyspace's bookkeeping for background jobs.
 struct BackgroundWorkState {
-    /// The number of elements from which work runs in the background. `Int.max` disables background jobs.
+    /// Work on at least this many elements runs in the background. `Int.max` disables background jobs.
     var threshold = Int.max
     /// Whether the code that consumes the recorded mutations supports `LargeChange`.
     var isUnderstood = false
-    /// The number of elements that the large changes among the recorded mutations affect.
+    /// The total number of elements affected by the recorded `LargeChange` mutations.
     var elements = 0
     /// Whether a snapshot is sharing the store's collections, so that the first change to a collection copies it.
     var isSnapshotRunning = false
@@ -105,7 +105,8 @@ struct BackgroundWorkState {
     /// Counts the batches of mutations that jobs commit; see `StateClient.seen`.
     var batch: UInt64 = 2
 
-    /// The keys locked by the command that is running in a job, and by the replicated store's job.
+    /// The keys locked by the command that is running in a background job. `storeLock`, below, has the keys locked by the
+    /// replicated store's job.
     var commandLock: KeyLock? { didSet { refreshHasLockedKeys() } }
     var storeLock: KeyLock? { didSet { refreshHasLockedKeys() } }
     var holdsWriters = false
@@ -181,7 +182,7 @@ extension Keyspace {
 }
 
 extension Limits {
-    /// The number of elements from which work takes a few milliseconds, and so runs in the background.
+    /// Work on at least this many elements takes a few milliseconds, and so runs in the background.
     package static let largeElements = 2_048
     /// The number of bytes that count as one element when only a size in bytes is known.
     static let largeElementBytes = 128

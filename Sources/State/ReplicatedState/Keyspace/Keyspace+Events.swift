@@ -68,7 +68,8 @@ extension KeyEventClasses {
 
     var text: ByteString {
         var text = ""
-        // When `A` stands for the other classes, Redis leaves out `n` too.
+        // When Redis prints `A` in place of the individual class letters, it omits `n` (new keys) too, although `A` doesn't
+        // include that class.
         let isMost = isSuperset(of: .most)
         if isMost { text = "A" }
         for (letter, one) in KeyEventClasses.letters where contains(one) {

@@ -33,7 +33,8 @@ final class PagedIndex {
     /// The changed nodes that haven't been written to pages yet. A nil value means that the node was deleted.
     private(set) var pending: [UInt64: NamedNode?] = [:]
     private var cache: [[UInt8]: IndexPage] = [:]
-    /// The cached rows of all groups, which reference all pages. Nil until changes are first flushed.
+    /// A cache of the rows of all groups (the level above the leaf pages). Together, these rows reference all pages. Nil until
+    /// changes are first flushed.
     private var table: [IndexPage.Row]?
 
     init(_ root: IndexRoot = IndexRoot(), in directory: String) {
@@ -226,7 +227,8 @@ final class PagedIndex {
         }
         var next = 0
         for (position, reference) in references.enumerated() {
-            // Rewrite the last page if any changes remain. That page may have ended only for lack of rows, and not at a real boundary.
+            // Rewrite the last page if any changes remain. That page may have ended only because the rows ran out, and not at a
+            // real page boundary.
             let isChanged =
                 next < changes.count
                 && (changes[next].key <= reference.key || position == references.count - 1)

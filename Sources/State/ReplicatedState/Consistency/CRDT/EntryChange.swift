@@ -30,7 +30,7 @@ extension CRDTKeyEntry.Contents {
         let after = kind
         let expiry = visibleExpiry(change.replicas)
         if let hidden = hiddenAt {
-            // A locally expired key stays hidden from the keyspace until its expiry changes.
+            // A key that has expired on this replica stays hidden from the keyspace until its expiry time changes.
             if after != nil, expiry == hidden { return }
             hiddenAt = nil
         }
