@@ -19,8 +19,8 @@ import SidecarProtocol
 extension TopicTable {
     // MARK: New neighbours
 
-    /// Sends this node's inventory checksums to a new neighbour if its host name is known. Returns whether the neighbour must be
-    /// sent everything immediately.
+    /// Sends the checksums of this node's stored updates to a new neighbour, if the neighbour's host name is known. Returns
+    /// whether the neighbour must be sent all stored updates immediately.
     mutating func beginUpdateExchange(
         _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
     )
@@ -193,7 +193,7 @@ extension TopicTable {
     ) {
         let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
-        // The effects are discarded, because this node has already sent its own checksums.
+        // Discard the effects of adding the neighbour, because this node has already sent its own inventory checksums.
         let isTaken = updates.gossip.addNeighbour(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
@@ -282,7 +282,7 @@ extension TopicTable {
         }
     }
 
-    /// Sends an update to a neighbour. Returns false if the update is no longer stored; its successor, if any, is sent instead.
+    /// Sends an update to a neighbour. If the update is no longer stored, returns false and sends the update that replaced it, if any.
     private mutating func pushUpdate(
         _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {

@@ -1,4 +1,5 @@
-// Kademlia's routing table of the nodes that have answered: a few distant ones, and all near ones.
+// Kademlia's routing table of the DHT nodes that have answered. The table keeps all nodes that are near this node's key, and a
+// few distant ones.
 
 import Primitives
 

@@ -23,8 +23,8 @@ enum ConfigurationCache {
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledConfigCachePath(content: content, trustBundle: bundle)
-        // Try the cache first, then a compiled config next to the file. Such a config arrives with another host's deployment
-        // order, and is valid only for that file.
+        // Try the cache first, then a compiled config stored next to the config file. That compiled config arrives with another
+        // host's deployment order, and is valid only for this config file.
         for file in [kept, MeshPaths.compiledConfigPath(cachePath: kept, beside: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)

@@ -8,8 +8,8 @@ import Workloads
 package enum RunnerRequest: Hashable, Sendable {
     /// Lists this host's managed workloads and their states.
     case list
-    /// Submits an order for one of mesh's own workloads on this host only. If `restarts` is true, a program running with an
-    /// earlier spec is restarted; otherwise it keeps running.
+    /// Submits a deployment order that runs one of mesh's internal workloads on this host only. If `restarts` is true, a program
+    /// running with an earlier spec is restarted; otherwise the program keeps running.
     case keep([UInt8], restarts: Bool)
     /// Stops the workload, and removes it from the managed workloads.
     case forget(WorkloadName)
@@ -19,13 +19,13 @@ package enum RunnerRequest: Hashable, Sendable {
     case takePart
     /// Submits a signed `PlacementOrder` for all hosts.
     case place([UInt8])
-    /// Requests the workload's current order; answered by `order`.
+    /// Requests the workload's current deployment order; answered by `order`.
     case order(WorkloadName)
-    /// Asks for the workload's previous order.
+    /// Requests the workload's previous deployment order.
     case formerOrder(WorkloadName)
-    /// Requests the next current or previous order after this key; answered by `tell`, or by `done` at the end.
+    /// Requests the deployment order, current or previous, that follows this key. Answered by `tell`, or by `done` if no order follows.
     case orderAfter(String)
-    /// Stores a workload's previous order, which has been signed again.
+    /// Stores a re-signed version of a workload's previous deployment order.
     case placeFormer([UInt8])
     /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
@@ -33,20 +33,20 @@ package enum RunnerRequest: Hashable, Sendable {
     case placed
     /// Wraps a request about orders or hosts, so that it applies to this host's local orders instead of the domain's.
     indirect case own(RunnerRequest)
-    /// Marks this connection as the link between the runner and the hosts' shared state. From then on, the runner sends it
-    /// entries to write instead of answers.
+    /// Marks this connection as the relay between the runner and the hosts' shared state. From then on, the runner doesn't send
+    /// answers on this connection, but entries to write to the shared state.
     case relay
     /// Delivers an entry of the hosts' shared state. An empty key marks the end of the initial entries.
     case told(key: String, value: [UInt8])
     /// Waits until the runner's revision differs from `after`, and is answered by `revision`. A value of 0 returns immediately.
     /// The revision increases with each change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
     case watch(after: UInt64)
-    /// Adds an order to this connection's batch, with the `digest` of the order that it is to replace.
+    /// Adds a deployment order to this connection's batch. `expecting` is the `digest` of the order that the new one is to replace.
     case stage([UInt8], expecting: UInt64)
-    /// Adds a workload's previous order to the batch.
+    /// Adds a workload's previous deployment order to this connection's batch.
     case stageFormer([UInt8])
-    /// Applies all orders of the batch or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close the
-    /// connection on any batch request.
+    /// Applies all deployment orders of the batch or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close
+    /// the connection on any batch request.
     case commit
 }
 
@@ -64,7 +64,7 @@ package enum RunnerAnswer: Hashable, Sendable {
     case tell(key: String, value: [UInt8])
     /// The runner's current revision, to pass to the next `watch`.
     case revision(UInt64)
-    /// The batch was rejected, because the current order with this key isn't the expected one.
+    /// The batch was rejected, because the deployment order now stored under this key isn't the one that the batch expected to replace.
     case outdated(String)
 }
 

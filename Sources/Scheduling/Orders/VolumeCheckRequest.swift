@@ -33,7 +33,7 @@ package struct VolumeCheckRequest: Hashable, Sendable {
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool
-    /// The name of the volumes' home host, or empty if the order is only for this host.
+    /// The name of the volumes' home host, or empty if the deployment order is only for this host.
     package var home: String
 
     package init(_ spec: WorkloadSpec) {

@@ -17,12 +17,14 @@ struct DomainKnowledge: Sendable {
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
-        /// The end of the last short silence for which the host was, or would have been, wrongly presumed dead.
+        /// The time of the last false alarm: the end of a short gap in heartbeats during which the host was, or would have been,
+        /// wrongly presumed dead.
         var falseAlarmAt: MonotonicTime?
-        /// Whether the host has restarted since its last heartbeat, so that its silence was no false alarm.
+        /// Whether the host has restarted since its last heartbeat. If so, the gap in its heartbeats was a real outage and not a
+        /// false alarm.
         var hasRestarted = false
-        /// The last heartbeat from a newly started runner whose host status hasn't arrived yet. It is processed when that status
-        /// arrives.
+        /// The last heartbeat from a newly started runner whose host status hasn't arrived yet. The heartbeat is processed when
+        /// the host status arrives.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
 
         /// The time at which the host is presumed dead, if its heartbeat is awaited and none arrives.
@@ -35,17 +37,18 @@ struct DomainKnowledge: Sendable {
     private(set) var everywhere: Set<WorkloadName> = []
     /// The autoscaled workloads.
     private(set) var scaled: Set<WorkloadName> = []
-    /// For each instance slot, the other hosts that have an assignment for it, and those that made a reservation. Dead hosts are
-    /// included.
+    /// For each instance slot, `claimants` lists the other hosts that have an assignment for the slot, and `askers` lists the
+    /// other hosts that made a reservation for it. Dead hosts are included.
     private(set) var claimants: [Slot: [String]] = [:]
     private(set) var askers: [Slot: [String]] = [:]
     /// The other hosts that were alive at the last placement decision, and those that were dead.
     var living: Set<String> = []
     var dead: Set<String> = []
-    /// Silent hosts whose assignments still apply. These are the `held` hosts, and the hosts known from disk that haven't sent a
-    /// heartbeat yet. The latter may be fine, because this host may be the one that was offline.
+    /// The hosts that send no heartbeats but whose assignments still apply: the hosts in `held`, and hosts known from disk that
+    /// haven't sent a heartbeat yet. A host known from disk may be fine, because this host may be the one that was offline.
     var absent: Set<String> = []
-    /// For each host that fell silent together with many others, the time until which its assignments stay valid.
+    /// For each host whose heartbeats stopped together with those of many other hosts, the time until which that host's
+    /// assignments stay valid.
     var held: [String: MonotonicTime] = [:]
     /// The silent hosts that reserved workloads before shutting down, and whose `Limits.rebootDuration` hasn't passed.
     var rebooting: Set<String> = []
@@ -80,7 +83,7 @@ struct DomainKnowledge: Sendable {
         if spec.isAutoscaled { scaled.insert(name) } else { scaled.remove(name) }
         if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
         doubts.insert(name)
-        // After a stop, the next start counts as a first start.
+        // Forget which slots have served, so that the next start after a stop counts as a first start.
         if spec.isRemoved || spec.placement.count == .number(0) {
             served = served.filter { $0.workload != name }
         }
@@ -153,7 +156,7 @@ struct DomainKnowledge: Sendable {
         markChangedWorkloadsForRecheck(from: old, to: new)
     }
 
-    /// The number of heartbeats after which a host's status is known to be from its current run.
+    /// After this many heartbeats from a host, its `HostStatus` is known to be from the host's current run.
     static let surelyLiving = 3
 
     mutating func recordServingSlots(_ hostStatus: HostStatus) {

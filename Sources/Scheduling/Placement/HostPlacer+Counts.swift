@@ -1,7 +1,8 @@
-// The instance count of autoscaled workloads.
+// Decides the instance count of autoscaled workloads.
 //
-// The first live host in the workload's ranking decides the count and publishes it in its status. A new
-// coordinator starts from the previous count. Until it publishes one, the other hosts' count applies.
+// The first live host in the workload's ranking is the coordinator: it decides the count and publishes it in its host status. A
+// new coordinator starts from the previous count. Until the new coordinator publishes a count, the count that the other hosts
+// publish applies.
 
 import Identity
 import Primitives

@@ -27,7 +27,8 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let ready: InstanceFlags = [.started, .healthy, .settled]
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]
 
-    /// Creates the default flags for a status. Hosts omit default flags from their reports, and hosts of earlier releases report none.
+    /// Creates the default flags for an assignment in the given phase. Hosts omit default flags from their reports, and hosts of
+    /// earlier releases report no flags.
     init(usualFor standing: HostStatus.Assignment.AssignmentPhase) {
         switch standing {
         case .ready, .leaving: self = .ready

@@ -21,8 +21,8 @@ package struct SiteStatus: Equatable {
     var isShared = false
     /// The error that prevents all sites from being served.
     var problem: CommandError?
-    /// The reason why no host can order certificates. `signingProblem` is why this host can't sign any with the domain's private
-    /// authority.
+    /// `orderProblem` is the reason why no host can order certificates. `signingProblem` is the reason why this host can't sign
+    /// certificates with the domain's private authority.
     var orderProblem: CommandError?
     var signingProblem: CommandError?
     /// The errors of ports that can't be opened, keyed by port, such as `80/tcp`.

@@ -52,8 +52,8 @@ final class CredentialRenewer {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
-                // Retry with `joins`, so that an instance that already had a certificate keeps its name even if other instances
-                // have started since.
+                // Retry with `allowsSharedName`, so that an instance that already had a certificate keeps its name even if other
+                // instances have started since.
                 requestCredential(allowsSharedName: true)
             case .failure(let failure): handleFailure("\(failure)")
             }

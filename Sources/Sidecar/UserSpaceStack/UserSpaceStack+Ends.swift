@@ -54,7 +54,7 @@ extension UserSpaceStack {
         guard let descriptor = sockets[flow], Socket.unreadByteCount(of: descriptor) == 0 else {
             return false
         }
-        // A Unix socket has no byte counter. The sidecar announces its FIN with a message instead.
+        // A Unix socket has no byte counter. For such a socket, the sidecar announces the FIN with a message instead.
         guard isEgressTCPFlow(flow) else { return true }
         return UserSpaceStack.receivedByteCount(of: descriptor).map(UInt32.init(truncatingIfNeeded:)) == count
             &+ 1

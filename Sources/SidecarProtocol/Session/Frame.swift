@@ -42,7 +42,8 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case port = 0x82
     /// Accompanies the descriptor of the stream's connection. Used only between sidecars on the same host.
     case socket = 0x83
-    /// The callee sidecar's `PassedSocketReport` for a stream whose socket was passed to it, sent before it closes the stream.
+    /// Carries the callee sidecar's `PassedSocketReport` for a stream whose socket was passed to that sidecar. The sidecar sends
+    /// this frame before it closes the stream.
     case account = 0x84
     /// The sender's `InstanceAddressInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
     /// address.

@@ -105,7 +105,8 @@ package struct NodeSession {
         return false
     }
 
-    /// Whether the peer's first handshake message has arrived with a valid tag, and its last one is still awaited.
+    /// Whether the peer's first handshake message has arrived with a valid tag, but the peer's final handshake message hasn't
+    /// arrived yet.
     package var hasFirstFlight: Bool {
         if case .awaitingMessage3 = phase { return true }
         return false

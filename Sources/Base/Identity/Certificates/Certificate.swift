@@ -59,7 +59,8 @@ package final class Certificate: Hashable, Sendable {
         contents.issuerKeyID == key.keyID && signed.isValid(context: .certificate, signedBy: key)
     }
 
-    /// The key ids whose revocation voids this key's signatures: its own, and that of its host or guest token.
+    /// The IDs of this certificate's signing key and of its host key or guest token. Revoking any of these IDs voids the signing
+    /// key's signatures.
     package var revocableKeyIDs: [[UInt8]] {
         [contents.signingKey.keyID] + [contents.hostKeyID, guestTokenID].compactMap { $0 }
     }

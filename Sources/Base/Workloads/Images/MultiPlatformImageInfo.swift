@@ -4,7 +4,7 @@
 import Primitives
 
 package struct MultiPlatformImageInfo: Hashable, Sendable {
-    /// The CPU architecture of the order's image, in image notation, such as `amd64`.
+    /// The CPU architecture of the deployment order's image, as images name it, such as `amd64`.
     package var architecture: String
     /// The digest of the index that the tag resolved to in its registry; empty for an image that was built or imported.
     package var index: String
@@ -17,7 +17,8 @@ package struct MultiPlatformImageInfo: Hashable, Sendable {
         platforms = image.platforms
     }
 
-    /// Returns whether a host of the given architecture needs a different image than the order's, and the registry has one.
+    /// Returns whether a host of the given architecture needs a different image than the one in the deployment order, and the
+    /// registry has such an image.
     package func hasVariant(forArchitecture own: String) -> Bool {
         architecture != own && platforms.contains(own)
     }

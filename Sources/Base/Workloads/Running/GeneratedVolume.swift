@@ -63,8 +63,8 @@ extension WorkloadSpec {
         Set(Set(files.map(\.volume)).subtracting(generatedVolumes).map(qualifiedName(ofVolume:)))
     }
 
-    /// The volumes that the config mounts, but that `volumes` doesn't list, as `NAMESPACE/NAME`. These don't pin the workload to
-    /// a host, because their files are, or were, embedded in its order (see `frozenVolumes`).
+    /// The volumes that the config mounts, but that `volumes` doesn't list, as `NAMESPACE/NAME`. These volumes don't pin the
+    /// workload to a host, because their files are, or were, embedded in the workload's deployment order (see `frozenVolumes`).
     package var volumesNotPinningHost: Set<String> {
         let stated: [String] = mounts.compactMap {
             if case .named(let name) = $0.source { name } else { nil }

@@ -10,8 +10,8 @@ package struct NetworkMembership: Hashable, Sendable {
     package var isNamed: Bool
     /// The names by which other services in this network look up the service.
     package var aliases: [String]
-    /// Whether the membership adds to the service's `calls` and `accepts` lists. A property is false if `x-mesh` sets the key of
-    /// that name, because the key then gives the complete list.
+    /// Whether this membership adds entries to the service's `calls` list and to its `accepts` list, respectively. If `x-mesh`
+    /// sets the key `calls` or `accepts`, that key gives the complete list, and the matching property is false.
     package var calls = true
     package var accepts = true
 
@@ -21,7 +21,8 @@ package struct NetworkMembership: Hashable, Sendable {
         self.aliases = aliases
     }
 
-    /// Returns whether both memberships are in the same network. Two derived names that happen to be equal don't count.
+    /// Returns whether both memberships are in the same network. Equal network names don't count if both were derived from
+    /// project names rather than given explicitly.
     package func sharesNetwork(_ other: NetworkMembership) -> Bool {
         network == other.network && (isNamed || other.isNamed)
     }

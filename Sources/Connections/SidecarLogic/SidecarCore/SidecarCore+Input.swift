@@ -16,7 +16,7 @@ extension SidecarCore {
         case policy([UInt8])
         /// A signed policy beacon has been received.
         case beacon([UInt8])
-        /// The result of `readPolicy`.
+        /// The result of `Effect.readPolicy`: the parsed policy, or an error.
         indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyHead)
         /// A policy message from the node. Peers send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
@@ -65,7 +65,7 @@ extension SidecarCore {
         case streamOpened(FlowHandle, StreamID)
         /// The I/O layer could not open a stream for `offerStream`.
         case offerFailed(FlowHandle, LinkID, CloseReason)
-        /// The workload accepted, or refused, the connection of an inbound flow.
+        /// The workload accepted the connection of an inbound flow. `deliveryFailed` reports that the workload refused it.
         case delivered(FlowHandle)
         case deliveryFailed(FlowHandle, CloseReason)
         /// The flow has closed in both directions, or one side reset it. The flow's permit holds the final byte counts.
@@ -90,7 +90,7 @@ extension SidecarCore {
         case replicate([UInt8], to: InstanceID)
         /// The workload's listening sockets.
         case listens([ProgramListener])
-        /// The answer to `Effect.sayWhenSeen`.
+        /// The port scan that a caller's port query was waiting for is done. This is the answer to `Effect.sayWhenSeen`.
         case portsSeen(LinkID)
         /// Outside clients have connected, been refused or disconnected.
         case cameToPortProxy([OutsideClientReport])

@@ -73,8 +73,8 @@ extension SidecarCore {
         }?.key
     }
 
-    /// Returns whether the older of two sessions with one instance is presumed dead. It is if it doesn't respond, or is too old
-    /// to be the result of simultaneous dials.
+    /// Returns whether the older of two sessions with the same instance is presumed dead. That is the case if the session doesn't
+    /// respond, or is too old to result from both sides dialling at once.
     private func isOlderSessionPresumedDead(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
@@ -102,7 +102,8 @@ extension SidecarCore {
         replaceSession(loser, by: winner)
     }
 
-    /// Replaces a callee's session. The old verdicts apply until new ones arrive, so listeners stay open.
+    /// Replaces a session with a callee. The old session's port verdicts (allow, deny or down) apply until new ones arrive, so
+    /// listeners stay open.
     private mutating func replaceSession(_ old: LinkID, by new: LinkID) {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let reported = links[old]?.verdicts
@@ -177,8 +178,8 @@ extension SidecarCore {
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
         }
-        // Restore the failure count if the peer refused this workload's certificate, because the completed handshake has reset
-        // the count.
+        // If the peer refused this workload's certificate, restore the earlier count of failed dials, which the completed
+        // handshake has reset.
         let isRefused: Bool = [.revocation, .untrusted].contains(reason) || link.peer?.head == nil
         if isRefused, let name, let instance = link.session?.certificate.instance {
             callees[name]?.providers[instance]?.failures = link.earlierFailures
@@ -239,7 +240,8 @@ extension SidecarCore {
 
     mutating func sendPolicyHeads(on id: LinkID) {
         guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
-        // If policies conflict, send the head of each, so that a peer that has only one of them learns about the others.
+        // If policies conflict, send each policy's head (version identifier), so that a peer that has only one of the policies
+        // learns about the others.
         for head in policyHeads { effects.append(.send(id, .head(head))) }
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
@@ -303,7 +305,7 @@ extension SidecarCore {
         }
         requestPortScan()
         probeClosedPorts()
-        // A port query must be answered from a fresh scan.
+        // If the caller sent a port query, delay the verdicts, because a query must be answered from a fresh port scan.
         if question == nil { sendVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
     }
 
@@ -388,12 +390,12 @@ extension SidecarCore {
         }
         handlePortQueryReply(verdicts.question, by: id, name)
         releaseReadyInstanceDials()
-        // Dial further instances, because an instance that allows no port doesn't count toward the session limit.
+        // Dial further instances if this instance allows no port, because such an instance doesn't count toward the session limit.
         if allowsNoPorts(id) { connectToCallee(name) }
         resumeWaitingQueriesAndFlows(name)
     }
 
-    /// Writes one record per denied port, session and decision epoch.
+    /// Writes a flow record for a denied port, at most once per port, session and decision epoch (version of the authorization inputs).
     private mutating func recordDeniedPort(
         _ port: ServicePort, rule: String, on id: LinkID, _ direction: FlowDirection, epoch: UInt64
     ) {

@@ -31,10 +31,11 @@ package enum StackReport: Hashable, Sendable {
     case counters(StackCounters)
     /// The reply to `settle`: everything that the workload had sent by then has been processed and reported.
     case settled
-    /// The reply to `settle` after `exchangeEnds`, instead of `settled`: the connections and bytes that haven't been delivered yet.
+    /// The connections and bytes that haven't been delivered yet. Once the sidecar has sent `exchangeEnds`, the stack replies to
+    /// `settle` with this message instead of `settled`.
     case backlog(connections: UInt32, bytes: UInt32)
-    /// The workload closed the connection: with a FIN after the bytes in its socket if `isClean`, and otherwise with a reset.
-    /// Sent only after `exchangeEnds`.
+    /// The workload closed the connection. If `isClean`, it sent a FIN, which follows the bytes in the connection's socket;
+    /// otherwise it sent a reset. Sent only after the sidecar has sent `exchangeEnds`.
     case ended(StackConnectionID, isClean: Bool)
 }
 
@@ -48,7 +49,7 @@ package enum StackCommand: Hashable, Sendable {
     case datagram(FourTuple, [UInt8])
     /// Send the workload an ICMP "port unreachable" error, because its datagram had no receiver. The tuple's source is the workload.
     case unreachable(FourTuple)
-    /// Reset both ends of this connection immediately. The tuple's source is the virtual address, as in the next two commands.
+    /// Reset both ends of this connection immediately. The tuple's source is the virtual address, as in `resetAfterData` and `finish`.
     case reset(FourTuple)
     /// Reset the connection after the bytes in its socket have been delivered.
     case resetAfterData(FourTuple)
@@ -59,8 +60,8 @@ package enum StackCommand: Hashable, Sendable {
     case exchangeEnds
     /// Reset the exited workload's connections that lead out of the mesh.
     case abandon
-    /// Allow new flows to this endpoint until the given time, or until revoked if it is nil. Nil also means that the
-    /// configuration lists the address literally, so it may be one of the host's own.
+    /// Allow new flows to this endpoint until the time `until`, or until revoked if `until` is nil. Nil also means that the
+    /// configuration lists the address literally, so the address may be one of the host's own.
     case allow(IPv4Endpoint, FlowProtocol, until: MonotonicTime?)
     /// Refuse new flows to this endpoint, and close its open flows immediately.
     case revoke(IPv4Endpoint, FlowProtocol)
@@ -127,7 +128,7 @@ package struct StackCounters: Hashable, Sendable {
     package var malformed: UInt64 = 0
     /// The number of frames whose source address wasn't the workload's.
     package var spoofed: UInt64 = 0
-    /// The number of dropped IPv4 fragments: those that weren't part of the workload's own UDP datagrams.
+    /// The number of IPv4 fragments that were dropped because they weren't part of the workload's own UDP datagrams.
     package var fragments: UInt64 = 0
     /// The number of unsupported frames: IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0

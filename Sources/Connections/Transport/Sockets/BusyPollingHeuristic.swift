@@ -12,12 +12,12 @@ package struct BusyPollingHeuristic {
     /// been faster.
     private static let stall = MonotonicTime.Duration.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
-    /// The stall time, in nanoseconds, that each quick poll adds to `credit`. Some stalls are tolerated, because even a quiet
-    /// host has them.
+    /// The nanoseconds of tolerated stall time that each quick poll adds to `credit`. Some stalls are tolerated, because even a
+    /// quiet host has them.
     private static let creditPerPoll: UInt64 = 2_000
     private static let creditMaximum: UInt64 = 10_000_000
-    /// The mask that selects every second one of the last eight waits. Waits alternate between the program and the peer, so these
-    /// four are for the same side as the next.
+    /// The mask that selects every second wait among the last eight. Waits alternate between the program and the peer, so the
+    /// four selected waits were for the same side as the next wait.
     private static let sameSide: UInt8 = 0b1010_1010
 
     /// A history of recent waits, one bit each with the latest lowest. A set bit marks a short wait.
@@ -39,7 +39,8 @@ package struct BusyPollingHeuristic {
         if polled >= Self.stall {
             let paid = min(credit, polled.nanoseconds)
             credit -= paid
-            // Pause for 200 times the stall time beyond the allowance, so that such stalls take half a percent of the time.
+            // Pause polling for 200 times the part of the stall that `credit` didn't cover, so that such stalls take half a
+            // percent of the time.
             let unpaid = MonotonicTime.Duration(nanoseconds: polled.nanoseconds - paid)
             pauseEnd = now + min(unpaid * 200, Self.pauseMaximum)
         } else if polled.nanoseconds > 0, polled < Self.duration {

@@ -396,7 +396,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Links
 
     func linkEstablished(_ link: NeighbourLink) {
-        // A host that was removed from the domain keeps its handshake slot, so that the handshake limit also bounds its connections.
+        // A connection from a host that was removed from the domain still counts as a pending handshake, so that the handshake
+        // limit also bounds that host's connections.
         guard !delegate.isPeerRemovedFromDomain(link) else { return sendRemovalNotice(to: link) }
         handshakes.remove(link.neighbour)
         guard !isGuestIssuerOutdated(link.session.ownIssuer) else {

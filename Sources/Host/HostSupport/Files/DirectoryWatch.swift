@@ -26,7 +26,8 @@ package final class DirectoryWatch {
     package let descriptor: Int32
     private let watchesMaximum: Int
     private var nodes: [Int32: UInt64] = [:]
-    /// The changed names, keyed by the node number under which their directory is watched. An empty name means the directory itself.
+    /// The changed file names of each watched directory, keyed by the `node` number that was passed to `addWatch`. An empty name
+    /// means the directory itself.
     private var changes: [UInt64: Set<[UInt8]>] = [:]
     private var count = 0
     private var isLost = false
@@ -69,7 +70,7 @@ package final class DirectoryWatch {
         return number
     }
 
-    /// Removes a watch, unless it has since been added for another node.
+    /// Removes the watch with descriptor `number`, unless `addWatch` has since registered that watch under another `node` number.
     package func removeWatch(_ number: Int32, node: UInt64) {
         guard nodes[number] == node else { return }
         nodes[number] = nil

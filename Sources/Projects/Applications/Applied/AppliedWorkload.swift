@@ -16,7 +16,7 @@ package struct AppliedWorkload {
     package var isUnchecked = false
     /// Whether a secret or config file that mesh generated for the workload differs from what the applied file now specifies.
     package var hasStaleFiles = false
-    /// The names of the volumes that mesh generates for the workload's files, or nil if the workload was read from an order.
+    /// The names of the volumes that mesh generates for the workload's files, or nil if the workload was read from a deployment order.
     package var generatedVolumes: Set<String>?
     /// The value of the config key `instance-addresses`, if set.
     package var hasInstanceAddresses: Bool?
@@ -35,8 +35,8 @@ package struct AppliedWorkload {
         self.generatedVolumes = generatedVolumes
     }
 
-    /// The volumes that pin the workload to its home host, as `NAMESPACE/NAME`: named volumes, once per mount, and then those
-    /// that back other mounts.
+    /// The volumes that pin the workload to its home host, as `NAMESPACE/NAME`. Named volumes come first, once per mount,
+    /// followed by the implicit volumes that back other mounts.
     package var volumes: [String] {
         let excepted: [Volume.Source] = spec.mounts.compactMap {
             if case .named(let name) = $0.source { .named(name) } else { nil }

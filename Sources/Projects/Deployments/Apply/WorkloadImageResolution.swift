@@ -17,7 +17,8 @@ package enum WorkloadImageResolution {
         _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isFresh: Bool = false
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
-        // Cache the health check of each image, because searching the orders requires decoding their configs, which is slow.
+        // Cache the health check of each image, because searching the stored deployment orders requires decoding their configs,
+        // which is slow.
         lazy var checked: [WorkloadSpec] = StoredOrders.currentAndPreviousSpecs(in: paths).filter {
             $0.health != nil
         }
@@ -107,8 +108,8 @@ package enum WorkloadImageResolution {
         }
     }
 
-    /// Returns the deployed spec if automatic updates (`update:`) have chosen its images. Those images then take precedence,
-    /// because this host's image of the same name may be older or may have failed.
+    /// Returns the deployed spec if automatic updates (`update:`) have chosen that spec's images. The chosen images take
+    /// precedence over this host's image of the same name, which may be older or may have failed.
     private static func autoUpdatedSpec(
         of workload: AppliedWorkload, in paths: MeshPaths, wasJustPulled isFresh: Bool
     ) throws(CommandError) -> WorkloadSpec? {

@@ -55,8 +55,8 @@ package struct KnownProjects {
         known.removeAll { $0.identity.namespace != identity.namespace }
         var project: KnownProject = known.first ?? KnownProject(identity, .recorded)
         project.identity = identity
-        // Record the directory as the user typed it. After the symbolic link is retargeted, this record may be the only way to
-        // tell which project the link referred to.
+        // The user named the directory through a symbolic link, so record the path as typed. If the link is later retargeted,
+        // this record may be the only way to tell which project the link referred to.
         if identity.isAlias, KnownProjects.ofOtherMachine == nil, project.typedDirectory == nil,
             choice.linkTarget != nil
         {

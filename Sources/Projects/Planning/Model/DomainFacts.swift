@@ -12,7 +12,7 @@ package struct DomainFacts {
     package var own: ScopeFacts
     /// The facts of the domain scope, or nil if this host doesn't participate in a domain.
     package var domain: ScopeFacts?
-    /// Whether this host doesn't participate in a domain yet, but has invited other hosts or was invited.
+    /// Whether this host has invited other hosts or was invited, but doesn't participate in a domain yet.
     package var couldJoin: Bool = false
     /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
     package var operatorNames: [IdentityPattern]?

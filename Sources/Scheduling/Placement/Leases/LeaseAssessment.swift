@@ -9,10 +9,11 @@ package struct LeaseAssessment: Sendable {
         case sound
         /// Too few voters are responding for any host to get the lease.
         case noMajority
-        /// A majority hasn't heard from the home host for so long that its lease has expired. Another host may take over.
+        /// The home host's lease has expired, because a majority of the voters hasn't heard from that host for too long. Another
+        /// host may take over.
         case lapsed
-        /// The deployment order was written without knowledge of a later term, so voters reject it. `home` is the host with the
-        /// newest data.
+        /// The lease has a later term that the deployment order was written without knowing, so the voters reject the order.
+        /// `home` is the host with the newest data.
         case stale(home: String)
     }
 

@@ -1,11 +1,11 @@
-// The last run of a job's instance, which every host stores and republishes in its status.
+// A record of the last run of a job's instance. Every host stores the record and republishes it in its host status.
 
 import Primitives
 import Workloads
 
 package struct JobRunRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable {
-        /// The run may start on any host, because it is to be retried, mesh has interrupted it, or it follows a schedule.
+        /// The run may start on any host. This is the case if the run is to be retried, was interrupted by mesh, or follows a schedule.
         case open
         /// The program is running, or was running when its host was lost.
         case begun

@@ -40,7 +40,8 @@ extension InstanceSupervisor {
             // after `mesh stop` would be attributed to the program.
             case .idle where !entry.isWanted && recording.contains(entry.slot.workload):
                 launch.standing = .ending
-            // A stopped instance isn't reported. The supervisor retains it only for display, and for its changes to its image's files.
+            // A stopped instance isn't reported. The supervisor retains the instance only for display, and to keep the changes
+            // that the instance made to its image's files.
             case .idle where !entry.isWanted: continue
             case .idle(let due): fillInIdleState(of: entry, willRestart: due != nil, &launch)
             }
@@ -88,7 +89,8 @@ extension InstanceSupervisor {
         let text = entry.lastEnd?.text ?? ""
         guard !startsAgain else {
             launch.signs = entry.failures > 0 ? .ended : []
-            // A job with a retry limit uses up its retries on this host, because it would fail in the same way on another.
+            // A job with a retry limit uses up its retries on this host instead of moving, because the job would fail in the same
+            // way on another host.
             if entry.failures >= Limits.failuresBeforeMove,
                 entry.spec.job.retries == nil || entry.lastEnd?.isProgramResult != true
             {

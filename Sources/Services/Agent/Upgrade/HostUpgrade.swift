@@ -72,7 +72,8 @@ package final class HostUpgrade {
         writeReport(outcome)
     }
 
-    /// Runs all steps of the upgrade. Returns the number of sidecars that lead a strong state and still have to be replaced.
+    /// Runs all steps of the upgrade. Returns the number of sidecars that still have to be replaced and are leaders of a strongly
+    /// consistent state.
     private func performAllSteps() throws(CommandError) -> Int {
         files = try installation.filesToTransfer()
         var running: Set<Controller.Daemon> = []
@@ -186,8 +187,8 @@ package final class HostUpgrade {
         return path
     }
 
-    /// Adds the executables that weren't transferred to the next release's directory, and returns that directory. They come from
-    /// the package, or else from the current installation.
+    /// Completes the next release's directory by adding the executables that weren't transferred, and returns that directory. The
+    /// added executables come from the package, or else from the current installation.
     private func assembleNewRelease() throws -> String {
         let directory: String = paths.nextReleaseDirectory
         let source = try ReleaseSource(

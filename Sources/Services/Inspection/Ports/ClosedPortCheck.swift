@@ -49,8 +49,8 @@ package enum ClosedPortCheck {
         let firewall = HostFirewall()
         let nodes: [String: [Endpoint]] = others.isEmpty ? [:] : nodeEndpoints(paths)
         let probes: [String: [PortToCheck: ProbeResult]] = probePorts(others, nodes)
-        // Query the hosts whose ports weren't found open, because a port without a probe, such as any UDP port, can be judged
-        // only by its host's rules.
+        // Query each host that has a port that wasn't found open. A port that can't be probed, such as any UDP port, can be
+        // judged only by its host's firewall rules.
         var asked: [String] = others.filter { host, ports in ports.contains { probes[host]?[$0] != .open } }
             .map(\.key)
         if !own.isEmpty, workloads == nil || !firewall.isReadable, let first = others.keys.min() {

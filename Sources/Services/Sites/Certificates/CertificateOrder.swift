@@ -31,7 +31,7 @@ package struct CertificateOrder {
         self.directory = directory
     }
 
-    /// A hash of the settings that affect the order's outcome. Failures recorded under other settings are ignored.
+    /// A hash of the settings that affect the outcome of the certificate order. Failures recorded under other settings are ignored.
     var settingsHash: String {
         let texts =
             [

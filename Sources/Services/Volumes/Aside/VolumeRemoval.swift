@@ -33,7 +33,7 @@ package struct VolumeRemoval {
         for volume in volumes {
             try volume.requireNotRunning(directories)
             try volume.requireNoMounts()
-            // A user's directory may be in use, because only the link to it is removed.
+            // Allow a bind-mounted user directory to be in use, because only mesh's link to the directory is removed.
             guard
                 volume.isBindMountLink
                     || VolumeWriters(of: [volume.qualifiedName], in: paths).launches.isEmpty
@@ -97,7 +97,8 @@ package struct VolumeRemoval {
         }
     }
 
-    /// Removes the volume's copies that originated on this host. A former home host leaves its successor's copies alone.
+    /// Removes the volume's copies that originated on this host. If another host has since become the volume's home host, its
+    /// copies are left alone.
     ///
     /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {

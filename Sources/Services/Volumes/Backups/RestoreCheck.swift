@@ -79,7 +79,8 @@ struct RestoreCheck {
         }
         for (volume, place) in zip(volumes, places) {
             try PrivateDirectory.make(FilePath.directory(of: place), in: paths)
-            // Volumes that weren't restored are small files embedded in the deployment order, and are copied instead.
+            // Move a restored volume into place. Any other volume consists of small files embedded in the deployment order, and
+            // is copied instead.
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)

@@ -28,8 +28,8 @@ enum SnapshotUnpacking {
         return directory + "/tree"
     }
 
-    /// Creates the tree, running with the images' user ids. Every entry is newly created, so that no path passes through a
-    /// symbolic link.
+    /// Creates the snapshot's `tree` subdirectory. Runs with the container images' user ids. Every entry is newly created, so
+    /// that no path passes through a symbolic link.
     static func createTree(_ directory: String) throws {
         let index = try SnapshotStore.readIndex(at: directory + "/index")
         let top = Array((directory + "/tree").utf8)
@@ -49,8 +49,8 @@ enum SnapshotUnpacking {
         for (entry, path) in zip(index.entries, paths).reversed() {
             if let node = index.nodes[entry.node] { try applyMetadata(path.nulTerminated, as: node, entry) }
         }
-        // Sync each entry, so that owners and modes are durable too. If there are too many entries, or links or pipes, which
-        // can't be opened for syncing, the parent process syncs the whole file system instead.
+        // Sync each entry, so that owners and modes are durable too. Symbolic links and pipes can't be opened for syncing. If the
+        // tree has any, or has too many entries, the parent process syncs the whole file system instead.
         if paths.count <= singleSyncsMaximum,
             index.nodes.values.allSatisfy({ $0.isFile || $0.type == S_IFDIR }),
             paths.allSatisfy(syncEntry)

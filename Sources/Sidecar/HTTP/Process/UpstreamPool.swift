@@ -51,7 +51,7 @@ final class UpstreamPool {
     /// The load balancer for the callee's port, or nil in the server's sidecar.
     let route: SharedRequestBalancer?
     private(set) var upstreams: [UpstreamConnection] = [] { didSet { updateSpareCount() } }
-    /// Whether the connection uses HTTP/2, and so keeps an upstream to each instance.
+    /// Whether the client's connection uses HTTP/2, in which case the pool keeps an upstream to each instance.
     var isMultiplexed: Bool = false
     /// When to close the client's connection because it has no upstream left; nil while it has one.
     private(set) var deadline: MonotonicTime?
@@ -239,8 +239,8 @@ final class UpstreamPool {
 
     var isExpired: Bool { deadline.map { $0 <= worker.now } ?? false }
 
-    /// Returns whether an idle client connection should stay open. If not, and the last upstream was reset, resets the client's
-    /// connection too.
+    /// Returns whether an idle client connection should stay open. If it shouldn't, and the last upstream was reset, this
+    /// function also resets the client's connection.
     func shouldKeepIdleClient() -> Bool {
         closeUnused()
         if isExpired, wasLastReset { caller.reset() }

@@ -242,7 +242,7 @@ extension Keyspace {
         mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     }
 
-    /// Returns the form that a key of the selected database has in mutations, which also encodes the database.
+    /// Returns `key` as it is written in mutations, where the key also encodes its database (here the selected one).
     @inline(__always)
     func mutationKey(_ key: ByteString) -> ByteString { Keyspace.mutationKey(key, in: selected) }
 

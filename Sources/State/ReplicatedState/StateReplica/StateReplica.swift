@@ -53,7 +53,8 @@ package struct StateReplica {
         package var segmentBytes: Int
         /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
         package var otherFiles: StateGroupID?
-        /// Whether a start derives its epoch from the clock (StateReplica+Epochs.swift), instead of incrementing the last one.
+        /// Whether the replica derives its new epoch from the clock at startup (StateReplica+Epochs.swift), instead of
+        /// incrementing the last epoch.
         package var takesEpochsFromClock = false
 
         package init(
@@ -91,7 +92,7 @@ package struct StateReplica {
     /// The highest epoch of this replica that the log contains.
     var lastEpoch: UInt32 = 0
     var epochBegin: Now?
-    /// The log record after whose sync the process exits, because other replicas have seen a later epoch of this replica.
+    /// The process exits once this log record is synced to disk. Set when other replicas have seen a later epoch of this replica.
     var restartRecord: UInt64?
     /// The permanently removed replicas that are already recorded in the log.
     var keptDepartures: Set<UInt64> = []
@@ -120,7 +121,8 @@ package struct StateReplica {
     var background = BackgroundJobState()
     /// Replies that are waiting for their changes to reach the disk, in order.
     var held: [HeldReply] = []
-    /// The number of the last log record that this turn's replies depend on, and of the last durable record.
+    /// `lastRecord` is the number of the last log record that the replies of this event loop turn depend on. `durable` is the
+    /// number of the last durable record.
     var lastRecord: UInt64 = 0
     var durable: UInt64 = 0
     var effects: [Effect] = []
@@ -140,7 +142,7 @@ package struct StateReplica {
         static let epoch: UInt8 = 2
         /// A record of a permanently removed replica: the hash of its name, 8 bytes, big-endian.
         static let departure: UInt8 = 3
-        /// A replica that has shut down cleanly: the hash of its name, and its epoch.
+        /// A record of a replica that has shut down cleanly: the hash of the replica's name, and its epoch.
         static let end: UInt8 = 4
     }
 
@@ -271,7 +273,7 @@ extension StateReplica {
 
     /// Applies the store's corrections to the keyspace, for example for a sum that rounds differently or overflows in the store.
     private mutating func applyStoreCorrections(at now: Now) {
-        // Wait while a command runs in a background job, because its results would overwrite the corrections.
+        // Postpone the corrections while a command runs in a background job, because the command's results would overwrite them.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
         let corrections = store.corrections
         store.corrections = []
@@ -281,7 +283,8 @@ extension StateReplica {
     /// Makes other replicas' changes visible to the clients.
     mutating func applyToKeyspace(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
-        // Commit pending local changes first. These mutations may wake blocked clients, whose changes must be committed after them.
+        // Commit pending local changes first. Applying `mutations` may wake blocked clients, and the changes of those clients
+        // must be committed after `mutations`.
         commitPendingMutations(at: now)
         server.apply(mutations, now: now)
     }
@@ -314,11 +317,11 @@ extension StateReplica {
         }
     }
     /// The log record that must be durable before the current replies are sent. Replies that reflect a background job's changes
-    /// stay in the server until those are on disk.
+    /// stay in the server until those changes are on disk.
     private var awaitedRecord: UInt64 { background.records?.before ?? lastRecord }
 
-    /// Holds the server's replies until their changes are durable. If the disk is full, only the replies to earlier writes, and
-    /// later replies on the same connections, are held.
+    /// Holds the server's replies until their changes are durable. If the disk is full, a new reply is held only if its
+    /// connection already has a held reply to an earlier write; other replies go straight to `visit`.
     private mutating func holdReplies(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil

@@ -60,7 +60,7 @@ struct RaftLeaderRequest: Hashable, Sendable {
     }
 }
 
-/// The mutations of a log entry or of a whole state, with the group's time at that point.
+/// The mutations of a Raft log entry or of a whole state, with the Raft group's time at that point.
 struct TimedMutationBatch: Hashable, Sendable {
     private static let version: UInt8 = 1
 

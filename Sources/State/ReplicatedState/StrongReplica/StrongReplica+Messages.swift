@@ -225,7 +225,7 @@ extension RaftMessage {
         return out.bytes
     }
 
-    /// Whether the message must not overtake earlier ones, because it would then have to be sent again.
+    /// Whether this message must not overtake earlier messages. If it did, it would have to be sent again.
     fileprivate var requiresOrdering: Bool {
         switch body {
         case .appendEntries(let append): !append.entries.isEmpty

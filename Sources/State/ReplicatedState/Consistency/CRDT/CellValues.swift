@@ -75,7 +75,8 @@ extension CRDTCell<ByteString> {
 }
 
 extension CRDTCell<SortedSetScore> {
-    /// Returns the visible score: the winning score plus the sums of increments, added in the order of their first changes.
+    /// Returns the score that clients see: the winning score plus each sum of increments. The sums are added in the order of each
+    /// sum's first change.
     func visibleValue(_ replicas: ReplicaTable) -> Double? {
         let winner = winningRegister(replicas)
         var sums = contributingSums(replicas)

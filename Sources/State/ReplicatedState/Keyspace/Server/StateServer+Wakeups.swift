@@ -20,7 +20,7 @@ struct BlockedClientWakeups {
         let client: ClientID
         let answer: ForwardedCallsReply
         var waiters: [ClientID]
-        /// How many more times this reply may be held for another client that a woken BLMOVE wakes in turn.
+        /// How many more times this reply may be held again because a woken BLMOVE has woken yet another client.
         var moves = 16
     }
 
