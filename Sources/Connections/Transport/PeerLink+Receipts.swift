@@ -11,10 +11,12 @@ struct DeliveryOffsets {
     var hasUnwrittenData = false
     var hasUnwrittenSignal = false
     private(set) var written = 0
-    /// The output offsets at the end of the last write with stream data, and of the last write with a datagram or end of stream.
+    /// `dataEnd` is the output offset after the last write with stream data. `signalEnd` is the offset after the last write with
+    /// a datagram or an end of stream.
     private(set) var dataEnd = 0
     private(set) var signalEnd = 0
-    /// The output offset up to which the peer has confirmed receipt, by answering a ping sent after it.
+    /// The output offset up to which the peer has confirmed receipt. The peer confirms by answering a ping that was sent after
+    /// those bytes.
     var confirmed = 0
     var isConfirming = false
 
@@ -52,8 +54,8 @@ extension PeerLink {
         return (bytes, received < receipts.signalEnd)
     }
 
-    /// Sends a ping whose answer confirms receipt of everything written so far. On a direct path this only avoids waiting for a
-    /// delayed ACK.
+    /// Sends a ping whose answer confirms receipt of everything written so far. On a direct (not relayed) path, the ping serves
+    /// only to avoid waiting for a delayed TCP ACK.
     private func requestReceiptConfirmation() {
         guard !receipts.isConfirming else { return }
         receipts.isConfirming = true

@@ -97,8 +97,8 @@ extension TopicTable {
         }
     }
 
-    /// Sends the policy heads again to a neighbour whose trusted roots have changed, and all stored updates too, subject to a
-    /// rate limit.
+    /// Updates a neighbour whose trusted roots have changed. Sends the policy versions (heads) again, and then all stored updates
+    /// if the rate limit allows.
     private mutating func resendFullState(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendInitialPolicyMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true else { return }
@@ -131,10 +131,10 @@ extension TopicTable {
         }
     }
 
-    /// Stores and forwards a tombstone, whose certificate chain must have arrived first. Other hosts' tombstones aren't
-    /// persisted, because the neighbours send them again after a restart.
+    /// Stores and forwards a tombstone. The tombstone's certificate chain must have arrived first. Other hosts' tombstones aren't
+    /// persisted, because the neighbours send them again after this node restarts.
     ///
-    /// - Parameter neighbour: the sender; nil for a tombstone that a guest deposited.
+    /// - Parameter neighbour: the sender; nil for a tombstone that a guest container left with this node.
     mutating func acceptTombstone(
         _ bytes: [UInt8], from neighbour: Neighbour?, at now: Now, effects: inout [Effect]
     ) {
@@ -166,7 +166,8 @@ extension TopicTable {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
         guard !isGuest else { return sendAnnouncementToHost(entry, at: now, effects: &effects) }
-        // Host announcements are skipped here, because `recordAnnouncedHost` sends them to guests only when the host has changed.
+        // Don't send host announcements to guests here. `recordAnnouncedHost` sends those, and only when the announced host has
+        // changed.
         if topic != store?.hostsTopic {
             notifyGuests(of: announcement, except: sender, at: now, effects: &effects)
         }

@@ -40,8 +40,8 @@ extension TopicTable {
             throw .refused(.full("registrations", limit: capacity.registrations))
         }
         let (topics, stored) = try storeAnnouncements(request.announcements, at: now)
-        // Publish the previous tombstone, to withdraw announcements that the instance has dropped or that belong to an earlier
-        // incarnation.
+        // Publish the tombstone from the previous registration. The tombstone withdraws announcements that the instance has
+        // dropped, or that came from an earlier sidecar (incarnation) of the instance.
         if let known, let former = known.tombstone,
             known.incarnation < tombstone.incarnation || !known.topics.isSubset(of: topics)
         {

@@ -22,7 +22,7 @@ import SystemIO
 final class RunDirectoryView {
     /// The real path of the host's directory.
     let path: String
-    /// A descriptor of the directory that holds the view's entries, through which init modifies them.
+    /// A descriptor of the directory that holds the view's entries. The init process modifies the entries through this descriptor.
     private(set) var directory: Int32 = -1
     /// The root of the view as it is mounted in the workload's tree.
     var mounted: Int32 = -1
@@ -43,7 +43,7 @@ final class RunDirectoryView {
     /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
     /// host's unmount.
     private var hostMounts: [SystemText: UInt64] = [:]
-    /// The names of the workload's new files that another process's file has replaced, keyed by inode number.
+    /// The names of files that the workload has just created, but that were replaced by another process's file. Keyed by inode number.
     private var displaced: [UInt64: SystemText] = [:]
     /// When to repair the view after a process on the host has started deleting it. The delay lets the deletion finish.
     private var repairAt: MonotonicTime?
@@ -57,7 +57,8 @@ final class RunDirectoryView {
 
     private static let repairDelay: MonotonicTime.Duration = .milliseconds(200)
     private static let distrustDuration: MonotonicTime.Duration = .seconds(60)
-    /// The limit on pending mounts, which each use a descriptor. The first update is exempt, as the program starts next.
+    /// The maximum number of pending mounts. Each pending mount uses a descriptor. The limit doesn't apply to the first update,
+    /// because the program starts right after that update.
     private static let pendingMaximum: Int = 256
     private static let displacedMaximum: Int = 1_024
 
@@ -94,7 +95,7 @@ final class RunDirectoryView {
     func synchronize(hiding hidden: Set<String>) throws(LaunchFailure) {
         let now = MonotonicTime.current()
         if let repairAt, now < repairAt { return }
-        // Clear the deadlines first, so that a failure below doesn't leave an expired one that makes init spin.
+        // Clear the deadlines first. Otherwise a failure below would leave an expired deadline, and the init process would busy-loop.
         let isRepairing: Bool = repairAt.take() != nil
         linkCounts.beginUpdate()
         journalsDueAt = nil
@@ -127,7 +128,7 @@ final class RunDirectoryView {
         }
     }
 
-    /// Decides whether to allow the workload's open(2), and links a file that is new in this view into the host's /run.
+    /// Decides whether to allow the workload's open(2). If the file is new in this view, also hard-links it into the host's /run.
     ///
     /// - Returns: false if another process's file has taken the name.
     func allowsOpen(_ descriptor: Int32, named name: SystemText, hiding hidden: Set<String>) -> Bool {
@@ -180,7 +181,8 @@ final class RunDirectoryView {
         )
     }
 
-    /// Returns whether a host directory has vanished from the view. A host process deleted it: the workload can't delete mount points.
+    /// Returns whether one of the host's directories has vanished from the view. If so, a host process deleted it, because the
+    /// directory is a mount point, which the workload can't delete.
     private func isHostDirectoryMissing(
         _ hosts: [SystemText: UInt64], _ views: [SystemText: UInt64], host: Int32
     )
@@ -194,7 +196,7 @@ final class RunDirectoryView {
 
     /// Creates the view's backing directory, initially or to replace one that was deleted.
     private func createBackingDirectory(mode: mode_t) throws(LaunchFailure) {
-        // `distrustedUntil` stays in force, because a slow deletion may continue in the new directory.
+        // Don't reset `distrustedUntil`, because a slow deletion of the view may continue in the new backing directory.
         (entries, hostMounts) = ([:], [:])
         // Drop the old store first, so that it releases its lock.
         store = nil
@@ -234,9 +236,11 @@ final class RunDirectoryView {
             journalsDueAt = MonotonicTime.current() + SQLiteCompanionFile.recheckInterval
             return
         }
-        // Defer this entry if too many mounts are pending. Attaching them triggers another update, which handles the rest.
+        // Defer this entry if too many mounts are pending. Attaching the pending mounts triggers another update, which handles
+        // the deferred entries.
         if action == .show, isAttached, pending.count >= RunDirectoryView.pendingMaximum, !isHidden { return }
-        // A nil result means that the entry changed again. The old record then stays, and the new change triggers another update.
+        // A nil result means that the entry has changed again. Its old inode numbers then stay in `entries`, and the new change
+        // triggers another update.
         let result: RunEntryInodes? =
             switch action {
             case .none: current
@@ -260,7 +264,8 @@ final class RunDirectoryView {
         return file.isDatabaseLocked(in: update.host) || RunFileStatus(name.cString, in: side)?.inode != inode
     }
 
-    /// Delays or bind-mounts a host file if a hard link would break a lock that is based on its link count (`LinkCountLockTracker`).
+    /// Handles a host file whose link count may serve as a lock (`LinkCountLockTracker`). If a hard link into the view would
+    /// break that lock, the file is delayed or bind-mounted instead.
     ///
     /// - Returns: false if the entry should be reconciled as usual.
     private func handleMultiplyLinkedFile(
@@ -345,7 +350,7 @@ final class RunDirectoryView {
         case .impossible: return errno == ENOENT ? nil : current
         case .linked:
             gate.writes[file.inode] = file.modified
-            // The workload may have replaced the entry just before the link.
+            // The workload may have replaced the entry just before the hard link was created.
             let isSame: Bool = RunFileStatus(word, in: directory)?.inode == file.inode
             let inode: UInt64 = isSame ? file.inode : RunFileStatus(word, in: host)?.inode ?? file.inode
             return RunEntryInodes(host: inode, view: inode)
@@ -362,7 +367,8 @@ final class RunDirectoryView {
         guard let file = RunFileStatus(word, in: host), file.inode == current.host, !file.isDirectory else {
             return RunFileStatus(word, in: host) == nil ? RunEntryInodes() : nil
         }
-        // Keep the file if another process has opened it since the deletion. In a shared /run, it would have created a new file.
+        // Keep the file if another process has opened it since the workload deleted it. In a shared /run, that process would have
+        // created a new file.
         var isInUse: Bool = file.hasOtherWriter(word, in: host)
         let isRemoved: Bool =
             !isInUse
@@ -429,7 +435,7 @@ final class RunDirectoryView {
                     handleReplacedWorkloadFile(own, named: name, isNewName: last.view == nil)
                 }
                 hostMounts[name] = nil
-                // The host may have replaced the entry just before the link.
+                // The host may have replaced the entry just before the hard link was created.
                 let isSame: Bool = RunFileStatus(word, in: host)?.inode == file.inode
                 let inode: UInt64 =
                     isSame ? file.inode : RunFileStatus(word, in: directory)?.inode ?? file.inode
@@ -448,7 +454,8 @@ final class RunDirectoryView {
             if displaced.count >= RunDirectoryView.displacedMaximum { displaced = [:] }
             displaced[file.inode] = name
         } else if isNewName {
-            // Report only new names: when two processes replace an existing entry, either one may win even without a view.
+            // Report a conflict only for a new name. When two processes replace an existing entry, either one may win even in a
+            // shared /run.
             notices.warnOnce(.conflict, about: name, in: path)
         }
     }

@@ -21,7 +21,8 @@ import Workloads
 enum NodeStarter {
     /// Starts the node unless one is running.
     ///
-    /// - Parameter mayReplace: whether to replace a running node that has lower resource limits. Only a starting launch sets this.
+    /// - Parameter mayReplace: whether to replace a running node that has lower resource limits. This is true only while a launch
+    ///   is starting.
     static func ensureRunning(_ paths: MeshPaths, programs: ExecutableLocator, mayReplace: Bool = false)
         throws(LaunchFailure)
     {
@@ -55,8 +56,8 @@ enum NodeStarter {
         try ensureRunning(paths, programs: try ExecutableLocator.forCurrentExecutable())
     }
 
-    /// Restarts the node if it has exited, on a fraction of the calls. Call this from a loop that polls every 2 ms, passing the
-    /// attempt count.
+    /// Restarts the node if it has exited. Call this from a loop that polls every 2 ms, and pass the attempt count. Most attempts
+    /// skip the check.
     static func retryStartIfDue(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
@@ -125,8 +126,8 @@ extension NodeStarter {
     private static let replacementsMaximum: Int = 3
     private static let replacementPeriodSeconds: Int = 3_600
 
-    /// Counts a node replacement by appending a byte to a file. Replacements are limited, because launches that are each better
-    /// in a different resource limit would otherwise keep replacing the node.
+    /// Counts a node replacement by appending a byte to a file. The number of replacements is limited, because two launches could
+    /// otherwise keep replacing the node if each has a different resource limit that is higher.
     ///
     /// - Returns: false if there have been too many recent replacements, or the count can't be updated.
     private static func tryCountNodeReplacement(_ paths: MeshPaths) -> Bool {

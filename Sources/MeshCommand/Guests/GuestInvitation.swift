@@ -47,7 +47,7 @@ struct GuestInvitation {
         }
     }
 
-    /// Waits until the node has saved the token. That implies that the token is shared, because the node offers it to its
+    /// Waits until the node has saved the guest token. A saved token is also shared, because the node offers the token to its
     /// neighbours before saving it.
     private func waitUntilTokenIsShared(_ id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000

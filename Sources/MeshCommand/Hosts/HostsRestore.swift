@@ -53,7 +53,7 @@ struct HostsRestore: Command {
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
-        // Connect to the runner before starting the node, because a runner's first start stops the login session's node.
+        // Connect to the runner before starting the node. When a runner first starts, it stops the node of the login session.
         _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         DomainParticipation.startParticipating(options.directories)
         let node = try RunningNodeClient(options.directories.value)
@@ -135,8 +135,8 @@ struct HostsRestore: Command {
         return FileStatus(aside) == nil ? nil : aside
     }
 
-    /// Records a signed restoration time. Regardless of this machine's clock, the time is later than the last restoration
-    /// recorded in the backup, or than the backup itself if there was none.
+    /// Records a signed restoration time. Regardless of this machine's clock, this time is later than the last restoration that
+    /// the backup records. If the backup records none, this time is later than the backup's creation.
     private static func recordRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {

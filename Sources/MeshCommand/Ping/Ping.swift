@@ -82,8 +82,8 @@ struct Ping: Command {
     /// The ping timeout in milliseconds. A sidecar allows 4 s to establish a session, and 2 s for the reply.
     private static let timeout = 8_000
 
-    /// Returns false only if `name` is a callee of the instance and isn't connected, because an instance never waits for a
-    /// workload that it doesn't call.
+    /// Returns whether the instance is connected to `name`. Also returns true if `name` isn't one of its callees, because an
+    /// instance never waits for a workload that it doesn't call.
     private static func isConnected(_ instance: Instance, to name: String) -> Bool {
         instance.report["calls"].list.first { $0["target"].text == name }
             .map { $0["state"].text == "connected" } ?? true

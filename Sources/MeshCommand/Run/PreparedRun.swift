@@ -19,13 +19,14 @@ import Workloads
 struct PreparedRun {
     /// The hidden subcommand that executes a saved `PreparedRun`.
     static let subcommand: String = "receive-run"
-    /// The age after which a saved run that was never executed is deleted, because its connection must have been interrupted.
+    /// The age in seconds after which a saved run that was never executed is deleted. The ssh connection of such a run must have
+    /// been interrupted.
     private static let savedSeconds: Int = 3_600
 
     private let run: PlannedRun
     private let command: [String]
     private let directories: MeshDirectories
-    /// Whether another host has sent the spec, with its files and the digest of its image.
+    /// Whether the spec came from another host, together with the spec's files and image digest.
     private var isSent: Bool = false
 
     private let allowsTerminal: Bool
@@ -154,7 +155,8 @@ struct PreparedRun {
         if configuration.calls.count < Limits.configurationListMaximum {
             configuration.calls.append(.init(target: given.workload, port: nil))
         }
-        // Clear a hostname that is also a name of the service, because that name would otherwise resolve to this one-off program.
+        // Clear the hostname if it is also one of the service's names. Otherwise that name would resolve to this one-off program
+        // instead of the service.
         let hostName: String = given.image.hostName.lowercased()
         if MeshDNSNames.replacingUnderscores(hostName) == given.workload.name
             || given.names.contains(where: { $0.name == hostName })
@@ -178,8 +180,8 @@ struct PreparedRun {
         }
     }
 
-    /// Returns whether the run mounts the bind mount's volume rather than `path`. As with `up`, a local `path` is used instead if
-    /// it has files and isn't the directory that the volume links to.
+    /// Returns whether the run mounts the volume that backs this bind mount, rather than `path` itself. As with `up`, a local
+    /// `path` is used instead if it has files and isn't the directory that the volume links to.
     private func usesVolume(of mount: Mount, for path: String) -> Bool {
         let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
         guard FileStatus(volume.directory) != nil else { return false }
@@ -201,8 +203,8 @@ struct PreparedRun {
             }
             var mount: Mount? = found.first { $0.path == path } ?? found.first
             mount?.program = ""
-            // Clear the path, so that the launcher uses the project directory's archive. The path is valid only on the host that
-            // applied the project.
+            // Clear the path, which is valid only on the host that applied the project. The launcher then uses the archive of the
+            // project directory.
             mount?.files?.path = ""
             return mount
         }

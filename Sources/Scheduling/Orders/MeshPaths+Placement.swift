@@ -1,11 +1,11 @@
-// The paths of deployment orders, and of the operator's key that signs orders for all hosts of a domain.
+// The paths of deployment orders, and the path of the operator key. That key signs the deployment orders for all hosts of a domain.
 
 import Workloads
 
 extension MeshPaths {
     package var placementKeyFile: String { policyKeyDirectory + "/placement.key" }
     package var placementCertificateFile: String { policyKeyDirectory + "/placement.cert" }
-    /// Returns the directory with the orders of `scope`, one file per order, named after its key.
+    /// Returns the directory that holds the deployment orders of `scope`. Each order has a file that is named after the order's key.
     package func ordersDirectory(_ scope: OrderScope) -> String { "\(state)/orders/\(scope.rawValue)" }
     package func orderFile(_ key: String, _ scope: OrderScope) -> String {
         "\(ordersDirectory(scope))/\(String(key.map { $0 == "/" ? "+" : $0 }))"

@@ -1,5 +1,5 @@
-// Tracks whether anything has changed, so that the runner can skip the reconcile pass when heartbeats wake it, which happens
-// every second in a domain.
+// Tracks whether anything has changed. In a domain, heartbeats wake the runner every second. If nothing has changed, the runner
+// can skip its reconcile pass.
 
 import Identity
 import Placement
@@ -109,7 +109,7 @@ final class RunnerIdleTracker {
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
             ] + keys + VolumeUsageTimes.watchedPaths(paths)
         guard watched != watchedPaths else { return }
-        // Force another reconcile pass, to pick up changes made before these stamps were taken.
+        // Force another reconcile pass, to pick up file changes made before these change stamps were taken.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(FileChangeStamp.init), true)
         placing.probe.forceMeasurement(at: now)
         areStampsCurrent = false
@@ -120,6 +120,7 @@ final class RunnerIdleTracker {
 }
 
 extension Limits {
-    /// How long nothing must change before the runner counts as idle, and skips reconcile passes for heartbeats.
+    /// The time without any change after which the runner counts as idle. An idle runner skips the reconcile pass when a
+    /// heartbeat wakes it.
     static let quiescenceDelay = MonotonicTime.Duration.seconds(10)
 }

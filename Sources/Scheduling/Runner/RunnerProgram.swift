@@ -40,8 +40,8 @@ package enum RunnerProgram {
         do throws(RunnerFailure) {
             try makePrivateDirectory(paths.state)
             try makePrivateDirectory(paths.runtime)
-            // Resolve the login session's paths first. Once the runner's directory exists, every process of this user resolves to
-            // the runner's runtime directory instead.
+            // Resolve the login session's paths before creating the runner's directory. Once that directory exists, every process
+            // of this user gets the runner's runtime directory instead of the session's.
             let session = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { Directory.isPrivate($0) })
             try makePrivateDirectory(paths.runnerDirectory)
             guard let lock = try acquireLock(paths) else {

@@ -14,8 +14,8 @@ import Workloads
 
 package struct HomeConflictResolver {
     private let view: DomainVolumeView
-    /// The groups whose home hosts conflict, keyed by each group's workloads. A value lists all groups that are connected to that
-    /// group through shared volumes or group keys.
+    /// The volume groups whose home hosts conflict. Each key is the workloads of one such group. The value lists all groups that
+    /// are connected to that group through shared volumes or group keys.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
     package init(among groups: [VolumeGroup], _ view: DomainVolumeView) {
@@ -36,7 +36,7 @@ package struct HomeConflictResolver {
         }
     }
 
-    /// Returns the home host that new orders for the group should name, or nil if no new orders are needed.
+    /// Returns the home host that new deployment orders for the volume group should name, or nil if no new orders are needed.
     package func correctedHomeHost(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
             guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return nil }
@@ -51,8 +51,8 @@ package struct HomeConflictResolver {
         return winner
     }
 
-    /// Returns a single home host for connected groups that their orders and stale leases would otherwise put on different hosts.
-    /// Returns nil if there is no such conflict, or no winner.
+    /// Returns a single home host for connected volume groups, if deployment orders and stale leases would otherwise put the
+    /// groups on different hosts. Returns nil if there is no such conflict, or no host wins.
     func commonHomeHost(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
@@ -63,7 +63,8 @@ package struct HomeConflictResolver {
         return Set(homes).count > 1 ? winningHomeHost(of: whole) : nil
     }
 
-    /// Returns whether the group is about to be merged with groups on other hosts, so that every host still needs all its volumes.
+    /// Returns whether the volume group is about to be merged with groups on other hosts. Until the merge, every host still needs
+    /// all its volumes.
     package func isAwaitingMerge(_ group: VolumeGroup) -> Bool {
         divided[group.workloads].flatMap(winningHomeHost) != nil
     }
@@ -80,9 +81,10 @@ package struct HomeConflictResolver {
             .map(\.hostStatus).sorted { $0.host < $1.host }
     }
 
-    // MARK: Orders that name a single home host
+    // MARK: Deployment orders that name a single home host
 
-    /// Returns whether both the home host and another host have used one of the group's volumes in the orders' epoch.
+    /// Returns whether both the home host and another host have used one of the group's volumes in the epoch that the group's
+    /// deployment orders specify.
     private func hasCompetingHomeHost(_ group: VolumeGroup) -> Bool {
         // Skip epoch 0. Every volume starts in that epoch, so no restore or move has chosen its home host.
         guard group.epoch > 0 else { return false }
@@ -106,8 +108,8 @@ package struct HomeConflictResolver {
         group.members.contains { view.list.lease(of: $0.spec.workload, view.hosts)?.isHeld == true }
     }
 
-    /// Chooses among several hosts that have used the volumes in a later epoch than the order's, because a stale order may have
-    /// replaced the orders of both.
+    /// Chooses a home among several hosts that have used the volumes in a later epoch than the current deployment order's. This
+    /// can happen if a stale order has replaced the orders that named those hosts.
     private func chooseAmongLaterHomeHosts(of group: VolumeGroup) -> String? {
         let volumes: [String] = group.dataVolumes
         guard !group.takesOver, let first = volumes.first,
@@ -137,8 +139,8 @@ package struct HomeConflictResolver {
         let latest: [HostStatus] = groups.filter { $0.epoch == whole.epoch }.compactMap {
             view.status(of: $0.home)
         }
-        // Require that the shared volumes were explicitly chosen, because an apply can create a second volume of the same name,
-        // whose data was never meant to replace the first.
+        // Require that the shared volumes were explicitly chosen. An apply can create a second volume with the same name, and the
+        // new volume's data was never meant to replace the original data.
         let shared: [String] = volumes.filter { volume in
             Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
         }
@@ -157,8 +159,8 @@ package struct HomeConflictResolver {
         {
             return used.host
         }
-        // Groups that left a lost home host separately don't compete, although one may have adopted an older copy of the other's
-        // volumes.
+        // Volume groups that moved away from a lost home host separately don't compete, even though one group may have adopted an
+        // older copy of another group's volumes.
         return latest.allSatisfy(isComplete) ? able.first?.host : nil
     }
 }
@@ -168,7 +170,8 @@ extension HostStatus {
         volumes.contains(volume) ? details.lineages?[volume] : nil
     }
 
-    /// Returns the epoch in which this host was last the volume's home, or nil if its directory hasn't been used.
+    /// Returns the epoch in which this host was last the volume's home host, or nil if this host's directory of the volume hasn't
+    /// been used.
     fileprivate func lastUsedEpoch(of volume: String) -> UInt64? {
         guard let record = lineageRecord(of: volume), record.chosenOver == nil,
             let point = record.lineage?.point

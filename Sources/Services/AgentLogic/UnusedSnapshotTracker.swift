@@ -2,8 +2,9 @@ import Primitives
 
 /// Decides when a snapshot that belongs to no volume group may be removed.
 ///
-/// The removal is delayed because a group appears split for a moment when its home host changes: its services' orders arrive one
-/// at a time. The previous home host still needs the snapshot to find out which volumes have later writes.
+/// When a group's home host changes, the deployment orders of its services arrive one at a time, so the group appears split for a
+/// moment. The removal is delayed because the previous home host still needs the snapshot to find out which volumes have later
+/// writes.
 package struct UnusedSnapshotTracker {
     private static let gracePeriod: MonotonicTime.Duration = .seconds(10)
 

@@ -1,4 +1,4 @@
-// The content of a volume on one host: its directory there, or a copy.
+// The content of a volume on one host: either the volume's directory on that host, or a copy of the volume.
 
 import Placement
 
@@ -10,7 +10,7 @@ package struct VolumeReplica: Hashable, Sendable {
     package let copy: VolumeRecord?
     /// Whether the directory was adopted or restored, and hasn't been in use since.
     package let isChosen: Bool
-    /// Whether the data was written by another host as the volume's home.
+    /// Whether another host wrote the data while that host was the volume's home.
     let isOfOtherHome: Bool
 
     package var isCopy: Bool { copy != nil }
@@ -21,7 +21,7 @@ package struct VolumeReplica: Hashable, Sendable {
         !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
     }
 
-    /// Returns all copies and directories of a volume except the directory on `own`, with the newest copies first.
+    /// Returns all copies and directories of a volume, except the directory on the host `own`. The copies come first, newest first.
     package static func replicas(of volume: String, on hosts: [HostStatus], excludingDirectoryOn own: String)
         -> [VolumeReplica]
     {
@@ -34,8 +34,8 @@ package struct VolumeReplica: Hashable, Sendable {
         }
         let directories: [VolumeReplica] = hosts.compactMap { status in
             let record: VolumeLineageRecord? = status.details.lineages?[volume]
-            // A previous home host may still report the volume as missing after its disk was mounted late. The volume record is
-            // stored on that disk, so it shows whether the disk is there.
+            // A previous home host whose disk was mounted late may still report the volume as missing. The volume record is
+            // stored on that disk, so having a record shows that the disk is there.
             let hasDisk: Bool = status.details.volumeRecord(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk

@@ -50,7 +50,7 @@ package struct ImageStore {
         }
     }
 
-    /// Returns the image that this host runs for a deployed digest, even if its name now refers to another image.
+    /// Returns the image that this host runs for a deployed digest, even if `name` now refers to another image.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
         let pinned: StoredImage? = image(at: paths.imageMetadataFile(name, pinned: digest))
         return [image(name).flatMap { $0.digest == digest ? $0 : nil }, pinned].compactMap { $0 }.first {
@@ -58,7 +58,7 @@ package struct ImageStore {
         }
     }
 
-    /// Returns this host's image for the registry version with the index digest `index`.
+    /// Returns the local image of `name` whose index digest in the registry is `index`.
     package func image(_ name: ImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.fullName && $0.index == index && !index.isEmpty
@@ -116,8 +116,8 @@ package struct ImageStore {
         if source.domain == nil {
             try staging.stageAndCommit { () throws(CommandError) in try source.copy(into: layout) }
         } else {
-            // Blobs from other hosts go directly to the shared directory: they are renamed into place, and partial downloads stay
-            // there to be resumed.
+            // Blobs from other hosts go directly to the shared blob directory. Complete blobs are renamed into place, and partial
+            // downloads stay in that directory so that they can be resumed.
             try staging.linkSharedBlobDirectory()
             try source.copy(into: layout)
         }

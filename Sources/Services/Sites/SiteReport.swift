@@ -143,7 +143,7 @@ package struct SiteReport {
             })
     }
 
-    /// Waits until no chosen row is `waiting` and the other hosts have the certificates, or until `timeout`.
+    /// Waits until no row that `isChosen` selects is `waiting`, and the other hosts have the certificates. Gives up after `timeout`.
     ///
     /// - Parameter grace: the milliseconds for which a problem is treated as transient.
     package mutating func waitUntilSettled(

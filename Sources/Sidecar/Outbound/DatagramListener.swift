@@ -25,10 +25,10 @@ final class DatagramListener: ChannelInboundHandler {
     /// The sources whose association was just denied, each with the time until which its datagrams are dropped.
     private var silenced: [Endpoint: MonotonicTime] = [:]
     private var isClosed = false
-    /// The associations that were opened to another port of this callee, and then got a reply from this port. The workload's
-    /// datagrams to this port use their existing streams.
+    /// The associations that were opened to another port of this callee, and then got a reply from this port. When the workload
+    /// sends to this port, the datagram uses the existing stream of such an association.
     private var guests: [Endpoint: OutboundUDPAssociation] = [:]
-    /// Whether the callee serves this port. If false, only the associations in `guests` may send here.
+    /// Whether the callee serves this port. If false, only associations that have had a reply from this port (`guests`) may send to it.
     var isServed = true
     /// The replies that arrived before NIO had registered the socket.
     private var early: [AddressedEnvelope<ByteBuffer>] = []
@@ -175,8 +175,8 @@ protocol UDPAssociationOwner: FlowOwner {
     /// Creates and registers an association with `make`. Returns nil if a limit has been reached or the sidecar is stopping.
     func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
     func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
-    /// Returns the listener for an endpoint from which a callee has replied, although the workload may never have sent to it.
-    /// Creates a listener for such replies if there is none. Returns nil if that isn't possible.
+    /// Returns the listener for an endpoint from which a callee has replied, and creates the listener if needed. The workload may
+    /// never have sent to that endpoint. Returns nil if no listener can be created.
     func replyListener(at endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
     /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.

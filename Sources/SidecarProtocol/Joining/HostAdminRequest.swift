@@ -12,13 +12,14 @@ package enum HostAdminRequest: Hashable, Sendable {
     ///   - proof: the hash of `InvitationSecret.proof`.
     ///   - names: the workloads that the invited hosts may run.
     ///   - hosts: the number of hosts that may join.
-    ///   - manages: whether they become managers, up to the limit.
+    ///   - manages: whether the invited hosts become managers, up to the limit on managers.
     case invite(
         proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration, hosts: Int = 1,
         manages: Bool = false)
     /// Admits a joining host that has proved that it knows the join token.
     case admit(proof: [UInt8], JoinRequest)
-    /// Asks whether this issuer's certificate must be renewed by a root on another host. The reply is `request` or `done`.
+    /// Asks whether this issuer's certificate must be renewed by a root key on another host. The reply is `request` (a
+    /// certificate request) or `done`.
     case renewal
     /// Asks whether this host lacks a certificate for operating the domain. The reply is `request` or `done`.
     case operating
@@ -36,12 +37,12 @@ package enum HostAdminRequest: Hashable, Sendable {
     case promote(host: String)
     /// Asks whether this host has a root key to offer in order to become a manager. The reply is `request` or `done`.
     case offer
-    /// Applies the statements about managers that neighboring nodes hold. `takeovers` lists the IDs of the takeovers that the
-    /// node accepts.
+    /// Applies the statements about managers that were received from neighboring nodes. `takeovers` lists the IDs of the manager
+    /// takeovers that the node accepts.
     case learn(statements: [[UInt8]], takeovers: [[UInt8]])
-    /// Retires the roots with these key IDs. The keys in `keeping` remain certified by them.
+    /// Retires the root keys whose IDs are in `roots`. The keys in `keeping` remain certified by the retired roots.
     case end(roots: [[UInt8]], host: String, keeping: [[UInt8]])
-    /// Makes this host a manager on its own authority, unless it already is one, and certifies the keys that it lacks.
+    /// Makes this host a manager on its own authority, unless it already is one. Also certifies the keys that this host lacks.
     case takeOver
     /// Confirms the code given to `mesh hosts accept`.
     case confirm(code: String)

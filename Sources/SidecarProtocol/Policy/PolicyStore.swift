@@ -67,7 +67,8 @@ package struct PolicyStore: Sendable {
 
     package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
 
-    /// Returns whether the policy with this version (head) should be fetched, because it could replace or join the stored ones.
+    /// Returns whether the policy with this version (head) should be fetched, because it could replace the stored policies or be
+    /// held alongside them.
     package func needsPolicy(_ head: PolicyHead) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
@@ -180,7 +181,7 @@ extension SignedPolicy {
         certificate.signingKey == other.certificate.signingKey
     }
 
-    /// Returns the key ID by which this policy revokes the signing key of `other`, or nil if it doesn't.
+    /// If this policy revokes the key that signed `other`, returns the key ID named in that revocation. Otherwise returns nil.
     fileprivate func revokedSigningKeyID(of other: SignedPolicy) -> [UInt8]? {
         let ids = other.certificate.revocableKeyIDs
         return ids.first { keyID in document.revocations.contains { $0.subject == .issuer(keyID: keyID) } }

@@ -1,5 +1,5 @@
-// The persisted form of the newest policy head (epoch and hash) that an issuer has seen. The head is sent with each leaf
-// certificate, so that nobody can present an older policy to a new sidecar.
+// The persisted form of the newest policy head (epoch and hash) that an issuer has seen. The issuer sends this head with each
+// leaf certificate, so that nobody can present an older policy to a new sidecar.
 
 import Primitives
 

@@ -277,7 +277,7 @@ extension WorkloadConfiguration {
     package func changedKeysNeedingRestart(
         in other: WorkloadConfiguration, hasStateStore keepsState: Bool = false
     ) -> [String] {
-        // Adding the first channels needs a restart, because a workload without state has no `state.mesh` to serve them.
+        // Adding the first pub/sub channels needs a restart, because a workload without state has no `state.mesh` server for them.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return changedKeys(handledAs: .fixed, in: other)
             + (begins ? ["the first of publishes and subscribes"] : [])

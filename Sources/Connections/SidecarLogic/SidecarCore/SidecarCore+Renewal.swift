@@ -38,7 +38,8 @@ extension SidecarCore {
         return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
 
-    /// The remaining time below which an expiry timer is set exactly. A slewed clock drifts by less than 0.1 ms in this time.
+    /// Once less than this time remains, an expiry timer is set to the exact expiry time. A clock that is being adjusted
+    /// gradually (slewed) drifts by less than 0.1 ms in this time.
     private static let exactDuration = MonotonicTime.Duration.milliseconds(100)
 
     // MARK: Renewal

@@ -40,8 +40,8 @@ extension SidecarCore {
     struct FlowRoutingInfo {
         /// The subset of the callee's instances to which the flow is restricted, or nil for all instances.
         var subset: InstanceSubset?
-        /// The balanced connection that this upstream flow serves, and the instance that the HTTP process has chosen. Nil for
-        /// other flows.
+        /// For an upstream flow of the HTTP process: `connection` is the load-balanced connection that the flow serves, and
+        /// `preferred` is the instance that the process has chosen. Both are nil for other flows.
         var connection: FlowHandle?
         var preferred: LinkID?
         /// The value that selects the flow's version in a traffic split. The value is reused if the flow is retried on another
@@ -114,9 +114,9 @@ extension SidecarCore {
         return spread.nextPoint()
     }
 
-    /// Creates the sequence that distributes flows over a traffic split. The start depends on the number that the callee assigned
-    /// to this caller, or is random if there is none. The number comes from the instance with the lowest ID, so that all callers
-    /// share one numbering.
+    /// Creates the sequence that distributes flows over a traffic split. Callee instances number their callers. This caller's
+    /// number determines where the sequence starts; without a number, the start is random. The number is taken from the instance
+    /// with the lowest ID, so that all callers share one numbering.
     private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,

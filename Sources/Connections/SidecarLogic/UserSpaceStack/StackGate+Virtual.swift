@@ -25,7 +25,8 @@ struct OpeningConnection: Sendable {
 struct VirtualIPConnection: Sendable {
     let id: StackConnectionID
     var numbers: TCPSequenceState
-    /// Whether the sidecar has reset the connection. It then passes no data, and remains only until libslirp closes its socket.
+    /// Whether the sidecar has reset the connection. A reset connection passes no data, and remains only until libslirp closes
+    /// its socket.
     var isReset = false
 }
 
@@ -79,7 +80,8 @@ extension StackGate {
         }
         // Drop other segments while the SYN is held, because libslirp would reset a connection that it doesn't know.
         guard held[flow] == nil else { return }
-        // Clear the FIN flag during the handshake, when a FIN can't be withheld for later. The kernel will retransmit it.
+        // Clear the FIN flag during the handshake, because at this stage a FIN can't be withheld for later. The kernel will
+        // retransmit the FIN.
         guard openings[flow] == nil || !segment.flags.contains(.fin) else {
             return effects.append(
                 .inject(FrameWriter.copyFrameClearingFlags(.fin, of: packet, in: frame), flow))

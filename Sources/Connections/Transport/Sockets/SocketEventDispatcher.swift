@@ -39,7 +39,7 @@ package final class SocketEventDispatcher {
     /// Whether events are being dispatched, and the handlers to call when the dispatch has finished.
     private var isTelling = false
     private var atEnd: [any LoopIterationEndHandler] = []
-    /// The handlers whose `endTurn` is being called.
+    /// The handlers whose `loopIterationDidEnd` is being called.
     private var ending: [any LoopIterationEndHandler] = []
     private var polling = BusyPollingHeuristic()
     private var bytesReadInTurn = 0
@@ -159,7 +159,7 @@ package final class SocketEventDispatcher {
         ending.removeAll(keepingCapacity: ending.capacity <= 256)
     }
 
-    /// Calls `endTurn` once all current events have been dispatched.
+    /// Calls the handler's `loopIterationDidEnd` once all current events have been dispatched.
     package func scheduleAtEndOfIteration(_ user: any LoopIterationEndHandler) {
         if isTelling { return atEnd.append(user) }
         eventLoop.assumeIsolated().execute { user.loopIterationDidEnd() }

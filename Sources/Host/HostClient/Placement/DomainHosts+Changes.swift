@@ -1,5 +1,5 @@
-// Changes orders without the planner. Each new order is derived from the current order, and is refused if another command has
-// replaced that order meanwhile.
+// Changes deployment orders without the planner. Each new order is derived from the current order. The new order is refused if
+// another command has replaced the current order meanwhile.
 
 import AgentLogic
 import HostSupport
@@ -41,7 +41,7 @@ extension DomainHosts {
     package func changeHostSettings(
         _ name: String, keyID: [UInt8]? = nil, _ derive: (inout OrderedHostSettings) throws -> Void
     ) throws -> OrderedHostSettings {
-        // A local host order omits the host's name, so that it survives a rename of the host.
+        // In the local (`.host`) scope, the stored settings omit the host's name, so that they survive a rename of the host.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = StoredOrders.order(
             PlacementOrder.storeKey(ofHost: subjectName), scope, in: runner.paths)

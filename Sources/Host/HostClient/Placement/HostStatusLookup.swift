@@ -32,8 +32,8 @@ package enum HostStatusLookup {
         try hosts.allHosts().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
-    /// Returns the workloads that still run on a host. For an unresponsive host, returns only the user's workloads that run
-    /// nowhere else.
+    /// Returns the workloads that still run on a host. For an unresponsive host, omits mesh's own workloads and workloads that
+    /// also run on a live host.
     package static func remainingWorkloads(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(

@@ -37,7 +37,7 @@ package struct StoredAlerts {
         try? KeyFiles.replace(file, bytes)
     }
 
-    /// Returns whether this host is in a domain but has no operator key for all workloads, as a manager has.
+    /// Returns whether this host is in a domain, but lacks an operator key that covers all workloads. A manager has such a key.
     package static func lacksManagerRights(_ hosts: DomainHosts?) -> Bool {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
     }

@@ -10,7 +10,8 @@ import Primitives
 import Workloads
 
 enum AddressConflictChecks {
-    /// Throws if a port or site address is taken. Conflicts between sites that this host can read are left to `SitePlan`.
+    /// Throws if a port or site address is taken. If this host can read both of two conflicting sites, the conflict is left to
+    /// `SitePlan`.
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func requirePortsAndSitesFree(

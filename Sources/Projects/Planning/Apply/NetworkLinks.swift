@@ -50,7 +50,8 @@ package struct NetworkLinks {
             if !configuration.calls.contains(where: { $0.target == member.workload }) {
                 configuration.calls.append(.init(target: member.workload, port: nil))
             }
-            // Skip aliases from the same project, because adding those names would restart the service at its next apply.
+            // Skip the aliases of services in the same project, because adding those names would restart this service at its next
+            // apply.
             for alias in isSibling ? [] : shared.flatMap(\.aliases)
             where taken.insert(MeshDNSNames.replacingUnderscores(alias.lowercased())).inserted {
                 let name: NameAlias? = try? ConfigurationGrammar.parseNameAlias(
@@ -66,8 +67,8 @@ package struct NetworkLinks {
         return callers
     }
 
-    /// Links workloads with the existing services of their project that the command doesn't change, such as those of another
-    /// profile or file.
+    /// Adds network rules between `workloads` and the deployed services of their project that the command doesn't change, such as
+    /// services of another profile or file.
     ///
     /// - Parameter removed: the services that the command removes.
     static func linkToDeployedServices(
@@ -101,7 +102,7 @@ package struct NetworkLinks {
             guard isStopped || canReplaceOrder(spec, in: scope, draft),
                 scope == .host || draft.facts.mayOperate(name)
             else {
-                // Print no note for a job of the same project, because a finished job needs no link.
+                // Print no note for a job of the same project, because a finished job needs no network rules.
                 if isSibling, spec.job.isDeclared { continue }
                 draft.plan.notes.append(
                     "note: \(name) joins this project's network when it is next applied: mesh apply "
@@ -116,7 +117,7 @@ package struct NetworkLinks {
             )
             var order = PlannedOrder(
                 name, .run(spec, isStopped: isStopped, turn: turn), because: "shares a network")
-            // Preserve the stored previous order, so that `mesh rollback` still undoes the workload's own last change.
+            // Preserve the stored previous deployment order, so that `mesh rollback` still undoes the workload's own last change.
             order.former = .unchanged
             order.isUnstarted = draft.facts[scope]?.orders[name]?.isUnstarted == true
             draft.addOrders([order], in: scope)

@@ -6,11 +6,11 @@ import Workloads
 /// A compose project for which a host has deployment orders, data or an identity record.
 package struct KnownProject: Hashable {
     package enum IdentitySource: String {
-        /// This release has recorded the identity.
+        /// The project's identity was recorded by this release of mesh.
         case recorded
         /// The project's name was inferred from the deployment orders of an earlier release.
         case inferred
-        /// Only the namespace is known, as after `down` with an earlier release.
+        /// Only the project's namespace is known, for example after an earlier release of mesh ran `down`.
         case namespace
     }
 
@@ -41,8 +41,8 @@ package struct KnownProject: Hashable {
         let inferred: String? = specs.lazy.compactMap(KnownProject.inferredProjectName).first
         var earlier = ComposeProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
-        // If the recorded identity is an alias, prefer it to the one in the deployment orders. A repeated apply updates the
-        // record even if it changes no order.
+        // If the recorded identity is an alias (`isAlias`), prefer it to the identity in the deployment orders. A repeated apply
+        // updates the recorded identity even if no deployment order changes.
         let known: ComposeProjectIdentity? =
             newest == nil || newest?.writtenName == recorded?.writtenName && recorded?.isAlias == true
             ? recorded : newest
@@ -73,7 +73,7 @@ package struct KnownProject: Hashable {
         guard evidence == .namespace else {
             return ComposeProjectIdentity.effectiveName(forWrittenName: identity.writtenName) == name
         }
-        // Accept the normalized name too, because earlier releases used it for projects sent over ssh.
+        // Accept the normalized name too, because earlier releases used the normalized name for projects sent over ssh.
         return [
             ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
             ProjectIdentityResolver.separateNamespace(for: name),
@@ -83,7 +83,7 @@ package struct KnownProject: Hashable {
 }
 
 extension ComposeProjectIdentity {
-    /// Whether the project's name is an alias: an earlier release named the project after a symbolic link's target, and the
-    /// link's own name now refers to it.
+    /// Whether the project's name is an alias. That is the case if an earlier release named the project after a symbolic link's
+    /// target, and the link's own name now refers to that project.
     package var isAlias: Bool { name != ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }
 }

@@ -8,9 +8,9 @@ import Primitives
 import Workloads
 
 struct DomainHealthMonitor {
-    /// For each silent host: the time at which it fell silent, and its runner's start time as known then.
+    /// For each silent host: the time at which it fell silent, and the start time of its runner as known at that moment.
     private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
-    /// When a status with a new run ID first arrived from a host that is presumed dead.
+    /// For each host that is presumed dead: when a host status with a new runner start time first arrived.
     private var bootedAt: [String: MonotonicTime] = [:]
     /// Since when this host has been continuously in sync with the shared store.
     private var awakeSince: MonotonicTime?
@@ -19,7 +19,8 @@ struct DomainHealthMonitor {
     private var resumesAt = MonotonicTime(nanoseconds: 0)
     /// For each manager: since when its heartbeat has announced a record revision that hasn't arrived.
     private var behindSince: [String: MonotonicTime] = [:]
-    /// The last revision of each manager's record. For a silent manager, `cameAt` is when that revision arrived.
+    /// The last revision number of each manager's record. `cameAt` is when that revision arrived, and is set only while the
+    /// manager is silent.
     private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
     /// The problems inferred from the statuses of hosts that run an earlier release, and when each was last seen.
     private var inferred: [AlertCondition: MonotonicTime] = [:]
@@ -70,7 +71,7 @@ struct DomainHealthMonitor {
             let silence: (time: MonotonicTime, run: UInt64) = silentSince[host] ?? (now, hostStatus.begun)
             silent[host] = silence
             let loss = DomainHealthMonitor.hostLostCondition(of: hostStatus, placing)
-            // The status of a host that has booted may come some seconds before its heartbeats.
+            // After a host has booted, its host status may arrive some seconds before its heartbeats.
             let isBooting: Bool = silence.run != hostStatus.begun
             if isBooting { bootedAt[host] = bootedAt[host] ?? now }
             if now - (isBooting ? bootedAt[host] ?? now : silence.time)
@@ -106,7 +107,8 @@ struct DomainHealthMonitor {
     private static func hostLostCondition(of hostStatus: HostStatus, _ placing: PlacementContext)
         -> AlertCondition
     {
-        // Include the services whose home is that host, because a host that shuts down gives up its assignments but remains their home.
+        // Include the services whose home is the lost host. A host that shuts down gives up its assignments, but remains the home
+        // host of those services.
         let homed: [WorkloadName] = placing.works.values.filter {
             $0.shouldRun && $0.homeHost == hostStatus.host
         }
@@ -129,10 +131,11 @@ struct DomainHealthMonitor {
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
-    /// Returns whether a manager that is presumed dead has recently sent a new record, so that its heartbeat is expected.
+    /// Returns whether a manager that is presumed dead has recently sent a new record. If so, a heartbeat from that manager is
+    /// expected.
     ///
-    /// After a partition, the record may arrive before the heartbeat. Without waiting, the two hosts would repeatedly take the
-    /// alerting duties from each other, and each would repeatedly report the other as lost.
+    /// After a partition, the record may arrive before the heartbeat. If this host didn't wait, this host and that manager would
+    /// repeatedly take the alerting duties from each other, and repeatedly report each other as lost.
     private mutating func isAwaitingManagerHeartbeat(
         _ view: AlertLedger.DomainHealthSnapshot, _ managers: DomainManagerKeys, at now: MonotonicTime
     ) -> Bool {
@@ -182,7 +185,8 @@ struct DomainHealthMonitor {
 
 extension Limits {
     /// How long a host is presumed dead before it is reported as lost. `lossDuration` is the default. `rebootDuration` applies
-    /// after a shutdown or a drain, and `bootDuration` if the host has sent no heartbeat since it or this host started.
+    /// after a shutdown or a drain. `bootDuration` applies if the host has sent no heartbeat since it started, or since the local
+    /// host started.
     static let lossDuration = MonotonicTime.Duration.milliseconds(1_500)
     static let rebootDuration = MonotonicTime.Duration.seconds(300)
     static let bootDuration = MonotonicTime.Duration.seconds(30)

@@ -48,9 +48,9 @@ extension Runner {
         reconcileAfterOrders([order], placing)
     }
 
-    /// Validates an order without applying it.
+    /// Validates a deployment order without applying it.
     ///
-    /// - Parameter earlier: the orders of the same batch.
+    /// - Parameter earlier: the preceding deployment orders of the same batch.
     private func validateOrder(
         _ bytes: [UInt8], to placing: PlacementContext, after earlier: [PlacementOrder]
     )

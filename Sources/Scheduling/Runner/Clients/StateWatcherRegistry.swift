@@ -34,9 +34,9 @@ struct StateWatcherRegistry<State: Equatable> {
     }
 
     /// Increments `revision` if the state has changed. Changes are counted even while a watcher has no pending request, because
-    /// it may have read a state that has changed back by its next request.
+    /// the watcher may read a state that changes back before its next request.
     ///
-    /// - Parameter current: called only while there are watchers.
+    /// - Parameter current: returns the current state. Called only while there are watchers.
     /// - Returns: the connections to answer with `revision`.
     mutating func updateAndTakeDueWatchers(to current: () -> State) -> [UInt64] {
         guard !connections.isEmpty else { return [] }

@@ -93,7 +93,8 @@ final class LeaseEnforcer {
         let slot = entry.slot
         let name = entry.slot.workload
         guard let needed = placing.leases.needed[name] else {
-            // The lease is no longer needed: `takeover` was switched off, or the workload was removed and gets its usual time to stop.
+            // The lease is no longer needed. Either `takeover` was switched off, or the workload was removed. A removed workload
+            // gets its usual time to stop.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
                 writeLeaseDeadline(slot, deadline: LeaseDeadlineFile.never)
             }

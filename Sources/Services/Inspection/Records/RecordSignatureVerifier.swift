@@ -49,12 +49,13 @@ package struct RecordSignatureVerifier {
     private let instance: String
     private let mayLackBeginning: Bool
     private var isFirstLine = true
-    /// The identities on the reporting side of records that no signature covers yet.
+    /// The identities that reported the flow records that no signature covers yet.
     private var tellers: Set<String> = []
     private var lastTeller: [UInt8] = []
     private var certificates: [[String]: Result<CertificateChain, CertificateError>] = [:]
 
-    /// - Parameter instance: the instance id in the file's name. Not compared with the signatures unless it has the length of an id.
+    /// - Parameter instance: the instance id in the file's name. The signatures are checked against this value only if it has the
+    ///   length of an id.
     package init(bundles: [TrustBundle], instance: String, mayLackBeginning: Bool) {
         self.bundles = bundles
         self.instance = instance
@@ -163,7 +164,8 @@ package struct RecordSignatureVerifier {
         _ chain: CertificateChain, at time: WallTime, _ file: Int, _ number: Int
     ) -> String? {
         guard hasTrustBundle else { return chain.leaf.identity?.description ?? "nobody" }
-        // Allow extra skew, because flows closed by a certificate's expiry are recorded and signed up to one signature interval later.
+        // Allow extra clock skew. When a certificate expires, its flows are closed, and their records are written and signed up
+        // to one signature interval later.
         let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
         for bundle in bundles {

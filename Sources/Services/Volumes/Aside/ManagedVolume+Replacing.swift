@@ -52,8 +52,8 @@ extension ManagedVolume {
         }
     }
 
-    /// Replaces the volume's content with restored data. The record of its backup repository is retained, so that a lost
-    /// repository is still detected.
+    /// Replaces the volume's content with restored data. The volume's record keeps its backup repository, so that the loss of
+    /// that repository is still detected.
     package func restoreContent(from source: String, _ paths: MeshPaths) throws {
         let records = VolumeRecords(paths: paths)
         let backups: VolumeRecord.BackupStatus =
@@ -96,15 +96,15 @@ extension ManagedVolume {
             + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
     }
 
-    /// Sets the directory aside but retains its records, so that the volume's services wait if no replacement content arrives.
-    /// Does nothing if the volume has no lineage record.
+    /// Sets the volume's directory aside (renames it), but retains the volume's records, so that its services wait if no
+    /// replacement content arrives. Does nothing if the volume has no lineage (version history) record.
     func setAsideKeepingRecords(_ paths: MeshPaths) throws {
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {
             guard var record = records.record(of: qualifiedName),
                 FileStatus(directory, followsLink: false) != nil
             else { return }
-            // Clear the recorded location, because the user's directory would otherwise be linked again.
+            // Clear the recorded location, because the volume would otherwise be linked to the user's directory again.
             (record.location, record.isMade) = ("", true)
             try records.write(record, of: qualifiedName)
             let location: String = unusedSetAsidePath(paths)

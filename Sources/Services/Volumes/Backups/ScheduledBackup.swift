@@ -26,7 +26,7 @@ package struct ScheduledBackup {
         volumes = group.volumes.filter {
             FileStatus(ManagedVolume($0, in: paths).directory, followsLink: false) != nil
         }
-        // Wait for a data volume to exist, because the files that mesh generates appear slightly earlier.
+        // Wait until a data volume exists, because the volumes with files that mesh generates appear slightly earlier.
         let awaited: [String] = group.dataVolumes.isEmpty ? volumes : group.dataVolumes
         guard awaited.contains(where: volumes.contains), let settings = group.backups.first else {
             return nil
@@ -53,8 +53,8 @@ package struct ScheduledBackup {
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
-    /// Whether the job should run: a backup is due, or the repository's id is unrecorded, as after an upgrade from an earlier
-    /// release. Opening the repository repairs it and records the id.
+    /// Whether the job should run: either a backup is due, or the repository's id isn't recorded, as after an upgrade from an
+    /// earlier release. The job opens the repository, which repairs the repository and records the id.
     package var isDue: Bool { isBackupDue || state.repository.isEmpty }
 
     /// The volumes that have no recorded backup.
@@ -67,8 +67,8 @@ package struct ScheduledBackup {
 
     private var isBackupDue: Bool {
         guard volumesWithoutBackup.isEmpty else { return true }
-        // Back up a newly merged group immediately, because the backups of its parts are from different times. The exception is a
-        // backup that this host only found in the repository, which must not be superseded.
+        // Back up a newly merged volume group immediately, because the former groups were backed up at different times. The
+        // exception is a backup that this host didn't make, but found in the repository. Such a backup must not be superseded.
         if state.jointKey != multiPartGroupKey, !multiPartGroupKey.isEmpty, state.time > state.foundTime,
             state.trouble.isEmpty
         {
@@ -103,8 +103,8 @@ package struct ScheduledBackup {
             let id = try restic.open(at: place)
             // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
             let isMissing = try !isWanted && restic.backups().lastMadeBackup(of: volumes[0]) == nil
-            // Find the volumes already backed up to this repository. A service that joined the group may have used another key
-            // for them.
+            // Find the volumes already backed up to this repository. A service that joined the volume group may have used another
+            // key for its volumes.
             let known: [String] = volumes.filter { volume in
                 VolumeRecords(paths: paths).record(of: volume).map {
                     $0.backups.repository == id && $0.backups.time > 0
@@ -119,7 +119,7 @@ package struct ScheduledBackup {
                 )
             }
             if isMade {
-                // Test the restore before pruning, so that older backups are retained while the newest fails its trial.
+                // Test the restore before pruning, so that older backups are retained while the newest backup fails the restore test.
                 try testRestoreIfDue(restic, in: store)
                 try restic.pruneOldBackups(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
             }
@@ -140,7 +140,8 @@ package struct ScheduledBackup {
         throws -> Bool
     {
         for volume in volumes { try ManagedVolume(volume, in: paths).requireIntactLink() }
-        // A service that was redeployed after data loss must not supersede the backup that is about to be restored.
+        // If a service was redeployed after data loss, a new backup must not supersede the existing backup, which is about to be
+        // restored.
         if !new.isEmpty, let found = try new.compactMap(restic.backups().lastMadeBackup(of:)).first {
             try updateBackupRecords {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
@@ -164,8 +165,8 @@ package struct ScheduledBackup {
         return true
     }
 
-    /// Runs the weekly restore test if it is due. The test restores into the snapshot's directory, which has just had enough
-    /// space for the same data.
+    /// Runs the weekly restore test if it is due. The test restores into the snapshot's directory, because a snapshot of the same
+    /// data has just fitted there.
     private func testRestoreIfDue(_ restic: Restic, in store: SnapshotStore) throws {
         let trials = RestoreCheck.checks(for: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime

@@ -1,7 +1,8 @@
-// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeHomeConflict` (a volume with several home hosts) in favor of
-// that host's data.
+// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeHomeConflict` (a volume with several home hosts) in
+// favor of HOST's data.
 //
-// The services' orders get a later epoch, so each other home host sets its volume aside, as any former home does.
+// The services' deployment orders get a later epoch. Each of the other home hosts then sets its volume aside, as any former home
+// host does.
 
 import AgentLogic
 import HostClient
@@ -20,8 +21,8 @@ package enum VolumeSplitResolution {
         let group: VolumeGroup = try connectedGroup(split, hosts)
         try validateChosenHost(group, of: split, on: host, hosts)
         try group.setHomeHost(host, hosts)
-        // The chosen host may block its volumes because of a copy from a home host that the user has just rejected. Wait to see
-        // whether it does.
+        // The chosen host may block its volumes because of a copy that came from a home host that the user has just rejected.
+        // Wait to see whether the volumes get blocked.
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
@@ -34,7 +35,7 @@ package enum VolumeSplitResolution {
         }
     }
 
-    /// Returns all services that are connected to the split volume through shared volumes, regardless of their home hosts.
+    /// Returns all services that are connected to the conflicting volume through shared volumes, regardless of their home hosts.
     package static func connectedGroup(_ split: VolumeHomeConflict, _ hosts: DomainHosts) throws(CommandError)
         -> VolumeGroup
     {

@@ -17,7 +17,8 @@ struct BusyLeaderState {
 }
 
 extension RaftKeepalive {
-    /// Returns the leader's notices to its followers that scripts have been running for `duration`, or have finished if that is nil.
+    /// Returns the messages with which the leader tells its followers that scripts have been running for `duration`. A nil
+    /// `duration` means that the scripts have finished.
     package func busyNotices(scriptDuration duration: MonotonicTime.Duration?) -> [(
         to: InstanceID, message: [UInt8]
     )] {
@@ -53,7 +54,7 @@ extension StrongReplica {
             busyLeader?.held += askings
             return []
         }
-        // Reject reads that were already sent too, which is safe because a read changes nothing.
+        // Also reject the reads that were already sent to the leader. That is safe, because a read changes nothing.
         let clients: [ClientID] =
             reading.sorted { $0.key < $1.key }.flatMap(\.value) + (busy.held + askings).map(\.client)
         busyLeader?.held = []

@@ -34,25 +34,26 @@ package struct ReplicatedStore: Sendable {
     var unsettled = GarbageCollectionQueue()
     /// Indices of the replicas whose counters have advanced since the last local delta.
     var advancedReplicas: [Int] = []
-    /// The locally expired keys, each with the time at which this replica stops waiting for another to delete it, in order of time.
+    /// The keys that have expired locally, sorted by `due`. At `due`, this replica stops waiting for another replica to delete the key.
     var hidden: [(due: WallTime, key: ByteString)] = []
     /// Each replica's lifecycle, by replica index.
     var standings: [ReplicaLifecycle] = [.live]
-    /// The counters that each live replica last reported for the replicas that it considers to have left. Both keys are replica
-    /// indices.
+    /// For each live replica: the change counters that it last reported for replicas that it considers to have left. Both
+    /// dictionaries are keyed by replica index.
     var closings: [Int: [Int: UInt64]] = [:]
     var absences = AbsentReplicas()
     /// The maximum number of log bytes that are retained only for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
-    /// `lastSeal` is the time of the latest seal that this store has seen. `horizon` is the time of the latest seal of a replica
-    /// that has since been forgotten in all its epochs.
+    /// A seal is a replica's final change. `lastSeal` is the time of the latest seal that this store has seen. `horizon` is the
+    /// time of the latest seal among the replicas that have since been forgotten in all their epochs.
     package internal(set) var lastSeal = HybridTimestamp(raw: 0)
     package internal(set) var horizon = HybridTimestamp(raw: 0)
     /// The highest forgotten epoch of each known replica, by replica hash.
     var forgotten: [UInt64: UInt32] = [:]
-    /// The hashes of permanently removed replicas. Each is retained as long as one of its epochs is known.
+    /// The hashes of permanently removed replicas. A hash is retained as long as this store knows one of that replica's epochs.
     var removed: Set<UInt64> = []
-    /// The store is scanned for replicas to forget once the number of retired replicas exceeds `retiredInUse` by this much.
+    /// The threshold for scanning the store for replicas to forget. A scan starts once the number of retired replicas exceeds
+    /// `retiredInUse` by this much.
     var retiredMaximum = Limits.retiredReplicasKept
     /// The number of retired replicas that were still needed after the last scan.
     var retiredInUse = 0
@@ -64,9 +65,9 @@ package struct ReplicatedStore: Sendable {
     package var corrections: [Mutation] = []
     /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
-    /// The draft of the next commit, which holds up to a megabyte of staged strings; see `stagePlainStrings`.
+    /// The delta being built for the next commit. The draft holds up to a megabyte of staged string values; see `stagePlainStrings`.
     var open: DeltaDraft?
-    /// A reusable buffer for the next draft's strings.
+    /// A reusable buffer for the string values of the next `DeltaDraft`.
     var room = CompactWriter()
     /// The encoded deltas that were joined, in order, until they are collected for the durable log.
     package var joined: [[UInt8]] = []
@@ -74,7 +75,7 @@ package struct ReplicatedStore: Sendable {
     var amendments: [ByteString: ConflictAmendment] = [:]
     /// Whether lists may have elements from `mesh state import --anew`; see `HybridTimestamp.isReimported`.
     var hasReimportedLists = false
-    /// Whether the durable log is being replayed. Until `finishRestoring` is called, this replica's own deltas are joined too.
+    /// Whether the durable log is being replayed. Until `finishRestoring` is called, `join` also applies this replica's own deltas.
     var isRestoring = false
     @PlantedDefect package var mutant: Mutant
 
@@ -85,13 +86,13 @@ package struct ReplicatedStore: Sendable {
         case ignoresDependencies
         /// A removal also deletes changes that it hasn't seen.
         case removesUnseen
-        /// A reconciliation's version vector is adopted before its contents are merged.
+        /// During a reconciliation, the received version vector is adopted before the received contents are merged.
         case advancesEarly
         /// Duplicate deltas are joined again.
         case joinsTwice
-        /// A departed replica is sealed without checking whether others have more of its changes.
+        /// A departed replica is sealed (given its final change) without checking whether other replicas have more of its changes.
         case sealsAlone
-        /// A sealed replica is retired although others haven't seen the seal.
+        /// A sealed replica is retired although other replicas haven't seen its seal (final change).
         case retiresEarly
         /// Changes of a forgotten replica are treated as new.
         case recallsForgotten

@@ -22,7 +22,8 @@ struct RaftClientSessions: Hashable {
         /// The request is the next in sequence, and should be run.
         case next
         case answered([UInt8])
-        /// The request is from an earlier start of its replica, arrived out of order, or its answer is no longer needed.
+        /// The request is ignored: its replica has restarted since sending it, it arrived out of order, or its answer is no
+        /// longer needed.
         case dropped
     }
 
