@@ -8,15 +8,17 @@ package typealias UpdateID = UInt64
 package enum GossipControlMessage: Hashable, Sendable {
     /// The sender has these updates.
     case have([UpdateID])
-    /// Requests these updates, and pushes of new ones from now on.
+    /// Requests these updates, and asks the recipient to push new updates to the sender from now on.
     case want([UpdateID])
     /// The sender no longer has these requested updates.
     case lack([UpdateID])
-    /// Asks the recipient to send digests instead of pushes, because other neighbours deliver updates faster.
+    /// Asks the recipient to stop pushing updates and to send digests instead, because the sender gets updates faster from other
+    /// neighbours.
     case slower
     /// The checksum of each part of the sender's inventory of updates.
     case sums([UInt64])
-    /// The ids that the sender holds in the parts whose sums differ; `parts` is a bit mask.
+    /// The sender's update ids in those parts of its inventory whose checksums (see `sums`) differ between the two nodes. `parts`
+    /// is a bit mask of those parts.
     case holds([UpdateID], parts: UInt64)
     /// A message of a later version, which is ignored.
     case later(kind: UInt64)

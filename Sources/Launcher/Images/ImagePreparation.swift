@@ -17,10 +17,10 @@ struct ImagePreparation {
     let keepsChanges: Bool
     /// Whether this is a dry run, which creates no files and pulls no image.
     let isDry: Bool
-    /// Identifies the workload's version. A previous launch's scratch directories are reused while the version is unchanged. Nil
-    /// if the workload has no scratch directories.
+    /// A key for the workload's version, or nil if the workload has no scratch directories. A launch reuses the previous launch's
+    /// scratch directories if this key is unchanged.
     var scratchBase: String?
-    /// In a workload of several programs: this program's name, and the first program's changes.
+    /// This program's name, and the writable layer of the workload's first program. Set in a workload that has several programs.
     var part: (name: String, first: ImageChanges)?
 
     private var transfer: FileTransfer? { keepsChanges ? FileTransfer.fromEnvironment : nil }
@@ -277,7 +277,8 @@ struct ImagePreparation {
                 chmod(parent, 0o700)
             }
         }
-        // Treat a symlinked volume as a host directory, so that masks apply: its target may contain mesh's own directories.
+        // Treat a volume that is a symlink like a bind-mounted host directory. The symlink's target may contain mesh's own
+        // directories, so the masks that hide them must apply.
         return Directories.isLink(directory)
             ? .host(try resolveOrCreateHostPath(directory)) : .kept(directory)
     }
@@ -295,8 +296,8 @@ struct ImagePreparation {
         guard let mount = runnerMountOverride(at: target), mount.source == .image else {
             return .kept(changes.volumePath(at: target))
         }
-        // Leave a symlink to the named volume, so that a later version of the workload finds the data even if it uses the image
-        // volume's default location.
+        // Put a symlink to the named volume at the image volume's default location. A later version of the workload then finds
+        // the data even if that version uses the default location.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
@@ -374,8 +375,9 @@ struct ImagePreparation {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the version key of the scratch directories, or nil if there are none: the instance ID for per-launch directories,
-    /// otherwise a hash of the programs and their settings (one version of a Pod).
+    /// Returns the key that decides whether scratch directories are reused, or nil if the workload has none. The key is the
+    /// instance ID if any directory is per-launch. Otherwise the key is a hash of the programs and their settings, which
+    /// identifies one version of a Kubernetes Pod.
     func scratchVersion(of instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }

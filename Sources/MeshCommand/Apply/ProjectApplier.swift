@@ -30,7 +30,7 @@ final class ProjectApplier: ProjectSource {
     private var move: DockerImport?
     private var invitation: CommandOutput?
 
-    /// The dependencies to start for a one-off `planAndExecute`, or nil for `up`.
+    /// The dependencies to start for a one-off `mesh run`, or nil for `up`.
     private let needs: [StartDependency]?
 
     private var request: ProjectRequest { project.request }

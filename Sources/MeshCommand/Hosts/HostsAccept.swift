@@ -31,7 +31,8 @@ struct HostsAccept: Command {
         let paths = options.directories.paths
         _ = try RunningNodeClient(options.directories.value)
         try IssuerAdminClient.send(.confirm(code: code), paths)
-        // Reload the node, so that it offers its neighbours' manager statements again.
+        // Reload the node, so that it again offers the manager statements (signed changes to the set of managers) that its
+        // neighbours sent.
         _ = try RunningNodeClient(options.directories.value)
         var found: ManagerStatement?
         _ = DomainManagers.waitForRoster(paths, seconds: 15) { roster in

@@ -17,7 +17,7 @@ struct KnownWorkloadNames {
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {
-                // Only connected targets count, since a config may misspell a name.
+                // Count a call's target only if the call is connected, because the config may have misspelled the target's name.
                 if call["state"].text == "connected", let target = call["target"].text {
                     names.insert(target)
                 }

@@ -1,19 +1,20 @@
-// Failure detection: which hosts receive this host's heartbeats, and which hosts it monitors. No I/O.
+// Failure detection: which hosts receive this host's heartbeats, and which hosts this host monitors. No I/O.
 //
 // Theory of operation
 //
-//   Up to five hosts all monitor each other. More hosts form a ring, ordered by the hashes of their names, and each monitors two
-//   on either side:
+//   With up to five hosts, all monitor each other. More hosts form a ring, sorted by the hashes of their names, and each host
+//   monitors two neighbours on either side. When a neighbour's heartbeat is overdue:
 //
-//     a neighbour is overdue ──▶ the next heartbeat goes to all, and names it as missed ──▶ every host awaits it
-//                                            the missed host reads its name ──▶ it sends a heartbeat to all
+//     1. The monitoring host sends its next heartbeat to all hosts, and lists the neighbour as missed.
+//     2. Every host then waits for a heartbeat from the missed host.
+//     3. If the missed host finds its own name in the list, it sends a heartbeat to all hosts.
 //
-//   A host marks a peer dead only after its own probe fails. A heartbeat names the hosts that its sender awaits, and those
-//   respond regardless of their own view of the ring. Periodically one further host is probed in rotation, which compensates for
-//   lost reports. Hosts of earlier releases send to all, and receive every heartbeat.
+//   A host marks a peer dead only after the host's own probe fails. A heartbeat lists the hosts that its sender is waiting for,
+//   and the listed hosts respond regardless of their own view of the ring. Periodically one further host is probed in rotation,
+//   which compensates for lost reports. Hosts of earlier releases send to all hosts, and receive every heartbeat.
 //
-//   A host whose own heartbeats are sent late, or are slow to come back from its local state replica, extends its timeouts and
-//   asks the others to do the same. This follows Dadgar, Phillips and Currey: Lifeguard (2018).
+//   A host's own heartbeats may be sent late, or be slow to come back from its local state replica. That host then extends its
+//   timeouts, and asks the other hosts to do the same. This follows Dadgar, Phillips and Currey: Lifeguard (2018).
 
 import Identity
 import Primitives
@@ -59,7 +60,7 @@ struct HeartbeatSchedule: Sendable {
     var broadcastsAt = MonotonicTime(nanoseconds: 0)
     /// The number of heartbeats still owed to each host that has requested them.
     var owed: [String: Int] = [:]
-    /// Overdue hosts that this host or another has already reported to all.
+    /// The hosts with overdue heartbeats that have already been reported to all hosts, by this host or another.
     var reported: Set<String> = []
     /// This host's oldest heartbeat that hasn't yet come back from its local state replica.
     var unreturned: (number: UInt64, sentAt: MonotonicTime)?
@@ -118,7 +119,7 @@ extension HostPlacer {
             watch.broadcastsAt = now + Limits.heartbeatInterval / 2 * knowledge.slowdown
             return Heartbeat(number: watch.number, recipients: nil, requests: requests)
         }
-        // Include this host's own name among the recipients, so that a clone of this host receives the heartbeat.
+        // Address the heartbeat to this host's own name too, so that a cloned machine with the same name receives it.
         let recipients: Set<String> = asked.union(owed + autoscalingCoordinators + [hostStatus.host]).union(
             knowledge.earlier)
         return Heartbeat(number: watch.number, recipients: recipients.sorted(), requests: requests)
@@ -138,7 +139,8 @@ extension HostPlacer {
         let own: String = hostStatus.host
         watch.reported.remove(host)
         knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
-        // Answer a request with two heartbeats. With only one, the requester could see a gap before its next request is answered.
+        // Answer each request with two heartbeats. With only one, the requesting host could see a gap in heartbeats before its
+        // next request is answered.
         if requests.asked?.contains(own) != false,
             watch.owed.count < knowledge.hosts.count + Limits.askedHostsMaximum
         {
@@ -194,12 +196,13 @@ extension Limits {
     package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
     /// How early a heartbeat may be sent, and the minimum interval between two.
     static let heartbeatSlack = MonotonicTime.Duration.milliseconds(250)
-    /// If a heartbeat requests replies from more hosts than this, and from most of the domain, it addresses all hosts instead of
-    /// naming them.
+    /// The limit on the hosts that a heartbeat asks by name to reply. If the hosts to ask exceed this number and are most of the
+    /// domain, the heartbeat asks all hosts instead.
     static let askedHostsMaximum = 16
-    /// The delay in sending or receiving back its own heartbeat from which a host considers itself late.
+    /// A host considers itself late if sending its own heartbeat, or receiving that heartbeat back, is delayed by at least this much.
     static let latenessMinimum = MonotonicTime.Duration.milliseconds(500)
-    /// The maximum timeout multiplier. Each late heartbeat adds 1 to it; after `punctualBeatsMinimum` punctual ones, each subtracts 1.
+    /// The maximum multiplier for heartbeat timeouts. Each late heartbeat adds 1 to the multiplier. After `punctualBeatsMinimum`
+    /// punctual heartbeats, each punctual heartbeat subtracts 1.
     static let slowdownMaximum: UInt64 = 8
     static let punctualBeatsMinimum = 5
     /// The largest multiplier that a peer may request, which bounds the time to detect its failure.

@@ -37,8 +37,8 @@ final class PortPublisher {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether this sidecar asks the launcher to open and close host ports, so that changing a privileged port needs no restart.
-    /// A 0.2.0 launcher instead passes the HTTPS site server's ports at startup.
+    /// Whether this sidecar asks the launcher to open and close host ports at run time, so that changing a privileged port needs
+    /// no restart. A launcher of release 0.2.0 instead passes the ports to the HTTPS site server once, at startup.
     private var requestsPorts: Bool {
         driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
     }

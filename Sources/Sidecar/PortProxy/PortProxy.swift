@@ -36,8 +36,8 @@ final class PortProxy: @unchecked Sendable {
         var isOpen = false
         /// The index of the entry in `rules` that this listener serves, or nil if there is none.
         var entry: Int?
-        /// The route that last reached the workload for a client seen at its real address. `standInRoute` is the same for a
-        /// client seen at a substitute address.
+        /// The source and destination addresses that last worked for connecting to the workload. `route` is for clients that the
+        /// workload sees at their real address, and `standInRoute` for clients that it sees at a substitute address.
         var route = PortProxyRoute.client
         var standInRoute = PortProxyRoute.standIn
         var hasBeenReached = false
@@ -95,7 +95,8 @@ final class PortProxy: @unchecked Sendable {
     static let scratchBytes = 128 << 10
     /// The epoll event mask for a connection: EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLET and urgent data.
     static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31 | SocketEventDispatcher.urgent
-    /// The epoll events after which a short read doesn't mean that the socket is drained.
+    /// The epoll events that require reading until the socket is empty. After these events, a short read doesn't prove that the
+    /// socket is drained.
     static let readsUntilEmpty: UInt32 = SocketEventDispatcher.ended | SocketEventDispatcher.urgent
 
     init(
@@ -321,7 +322,7 @@ final class PortProxy: @unchecked Sendable {
 
     func accessDecision(for connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
-        // Until the PROXY header identifies the real client, only the port's overall decision applies.
+        // The real client is unknown until its PROXY protocol header arrives, so use only the access decision for the port as a whole.
         if connection.pointee.stage == .awaitingHeader { return rules.entries[entry].decision }
         return rules.clientAdmissionDecision(entryIndex: entry, client: connection.pointee.source.address)
     }

@@ -45,9 +45,10 @@ package final class UserSpaceStack {
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
     /// A reusable array for the gate's effects.
     private var spareEffects: [StackGate.Effect] = []
-    /// Whether the sidecar is waiting for a report that all of the workload's frames have been processed.
+    /// Whether the sidecar has sent the `settle` command, and is waiting to hear that all of the workload's frames have been processed.
     private var isSettling = false
-    /// Whether all frames have been processed, so that the backlog is reported to the sidecar at the start of the next round.
+    /// Whether to report the backlog (unsent egress data) to the sidecar at the start of the next loop iteration. Set once all
+    /// frames have been processed after a `settle` command.
     var isBacklogDue = false
     private var isEnded = false
     /// Whether any socket has been opened since memory was last returned to the system.
@@ -58,8 +59,8 @@ package final class UserSpaceStack {
     var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
-    /// The maximum number of commands per round. The limit exceeds the sidecar's queue, so that a reset command is handled before
-    /// the close of its socket.
+    /// The maximum number of commands handled per loop iteration. The limit exceeds the size of the sidecar's queue, so that a
+    /// command to reset a connection is handled before the close of that connection's socket.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
     /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to virtual IPs, or -1 with `veth`.
@@ -259,7 +260,7 @@ package final class UserSpaceStack {
         current.flow = nil
     }
 
-    /// Feeds libslirp the queued reset frames that were generated in response to its own output.
+    /// Passes the queued TCP reset frames to libslirp. These resets are replies to frames that libslirp itself emitted.
     private func feedQueuedFrames(_ slirp: SlirpStack) {
         while let frame = injections.popLast() { feedFrame(frame, to: slirp, flow: nil) }
     }
@@ -402,7 +403,7 @@ extension UserSpaceStack: SlirpDelegate {
     }
 
     func slirpDidReportError(_ message: String) {
-        // The workload decides how often this happens, so at most one line a second is logged.
+        // Log at most one line per second, because the workload controls how often libslirp reports errors.
         let now = MonotonicTime.current()
         guard now - failureAt >= .seconds(1) else { return }
         failureAt = now

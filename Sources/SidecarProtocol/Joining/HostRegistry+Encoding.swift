@@ -71,7 +71,8 @@ extension HostRegistry {
                 invitation.bundle = bundle
             }
             for host in try fields.array(4, atMost: invitation.places) {
-                // A joined host is stored without its workload patterns, so insert the invitation's before decoding it.
+                // A host that joined with this invitation is stored without workload patterns. Insert the invitation's patterns
+                // before decoding the host.
                 var parts = try CBORFields(array: host, of: "host", atLeast: 3).elements
                 parts.insert(try fields.item(1), at: 2)
                 invitation.joined.append(try Host(.array(parts)))

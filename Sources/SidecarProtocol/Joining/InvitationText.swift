@@ -92,7 +92,8 @@ private enum JoinTokenChecksum {
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// Returns how each possible change of the character at `index` affects the checksum's `checksumDifference`, indexed by the flipped bits.
+    /// Returns a table of how a typo in the character at `index` changes the result of `checksumDifference`. The table's index is
+    /// the mask of bits that the typo flips.
     static func checksumChanges(forCharacterAt index: Int, tokenLength count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
         let nothing = checksumDifference(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes)

@@ -9,10 +9,10 @@ package struct NodeStartBackoff: Hashable, Sendable {
 
     package init() {}
 
-    /// Returns the delay before the next request to start a node, measured from the loss of the node or from the last request.
+    /// Returns the delay before the next request to start a node. The delay counts from the loss of the node, or from the last request.
     ///
     /// - Parameters:
-    ///   - isLaunching: whether a program is waiting to start, in which case it isn't delayed for the sake of other sidecars.
+    ///   - isLaunching: whether a program is waiting to start. If so, the delay leaves out the wait that lets other sidecars ask first.
     ///   - chance: a random number.
     package mutating func nextDelay(isLaunching: Bool, randomValue chance: UInt64) -> MonotonicTime.Duration {
         let doublings = min(requestCount, 10)

@@ -14,15 +14,15 @@ package final class CredentialSource {
 
     package init(_ credential: Credential) { current = credential }
 
-    /// Records a first handshake message as answered. Returns false if any link of this source has answered it before, which
-    /// indicates a replay.
+    /// Records that a handshake's first message was answered. Returns false if any connection that shares this object has already
+    /// answered the same message, which indicates a replay.
     func recordHandshakeUnlessReplayed(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
 
     /// The keys with which a `FirstHandshakeMessageFilter` checks first handshake messages before they reach a session.
     package var firstFlightKeys: HandshakeTagKeys {
         var keys = HandshakeTagKeys(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
-        // The key for peers that were asked to call back.
+        // Add the tag key used by peers that were asked to dial this sidecar back.
         keys.addTagKeys(
             [FirstFlight.tagKey(discoveryKey: current.discoveryKey.bytes)], for: .called,
             of: current.bundle.id)
@@ -35,7 +35,8 @@ package final class CredentialSource {
         dropExpiredCredentials(at: now)
     }
 
-    /// Returns the credential whose static key the tag of this first handshake message was computed for.
+    /// Returns the credential that the peer dialled. The tag in the peer's first handshake message is computed from that
+    /// credential's static key.
     func credential(for flight: FirstFlight, at now: WallTime) -> Credential? {
         dropExpiredCredentials(at: now)
         return ([current] + replaced).first {

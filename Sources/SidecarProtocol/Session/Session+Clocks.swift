@@ -40,7 +40,7 @@ struct SessionTimers {
 
     /// Schedules the next rekey. The responder waits 60 seconds longer, so that the two sides don't start simultaneously.
     mutating func recordRekeyFinished(at now: MonotonicTime) {
-        // Discard older measurements, because the path may have changed.
+        // Forget the round-trip times from before the previous rekey, because the network path may have changed.
         shortestRoundTrip = shortestSinceRekey ?? shortestRoundTrip
         shortestSinceRekey = nil
         handshakeDeadline = nil
@@ -69,8 +69,8 @@ struct SessionTimers {
         return true
     }
 
-    /// The range of round-trip times that are measured again at the start of a session. Such a time may mostly be scheduling
-    /// delay while one of the two programs starts.
+    /// If the shortest round-trip time at the start of a session is in this range, the time is measured again. Such a time may
+    /// mostly be scheduling delay while one of the two programs starts.
     private static let doubtfulNanoseconds: Range<UInt64> = 150_000..<10_000_000
     private static let firstPingsMaximum: UInt64 = 8
 

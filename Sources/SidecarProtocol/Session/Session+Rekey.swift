@@ -130,7 +130,8 @@ extension Session {
         completeRekey(result, at: now)
     }
 
-    /// Completes a rekey. The receiving key changes with the next record, and the sending key at the boundary marked in `pending`.
+    /// Completes a rekey. The new receiving key applies from the next incoming record. The new sending key applies from the
+    /// boundary marked in `pending`, the queue of outgoing frames.
     private func completeRekey(_ result: HandshakeResult, at now: Now) {
         guard let peer, let transport else { return }
         nextReceive = result.transport.receive

@@ -16,11 +16,11 @@
 import Identity
 import Primitives
 
-/// The keys and identities that each side has after the handshake.
+/// The result of a completed handshake: the session's keys, the peer's verified identity, and this side's credential.
 struct HandshakeResult {
     var transport: NoiseTransport
     var peer: VerifiedIdentity
-    /// The sequence number of the trust bundle that verified the peer.
+    /// The sequence number of the trust bundle against which the peer's certificate was verified.
     var bundle: UInt64
     /// The credential that we presented.
     var own: Credential

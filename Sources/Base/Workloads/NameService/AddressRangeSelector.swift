@@ -8,9 +8,9 @@ package struct AddressRangeSelector {
     @Boxed package var configuration: WorkloadConfiguration
     /// The range of the workload's last launch on this host.
     package var kept: VirtualAddressRange?
-    /// Whether the workload has run under a release that supported only the original range.
+    /// Whether the workload has run under an earlier release that supported only `VirtualAddressRange.original` (198.18.0.0/15).
     package var isEarlier = false
-    /// The range that the environment specifies for workloads that have none yet.
+    /// The address range, set in the environment, for workloads that don't have a range yet.
     package var preset: VirtualAddressRange?
     /// The networks that the host has addresses in, or routes to.
     package var hostNetworks: [IPNetwork] = []

@@ -34,10 +34,11 @@ package struct VolumeDataSettings: Hashable, Sendable {
     package var backup: BackupSettings?
     /// Whether another host takes over automatically when the data's home host is lost.
     package var takesOver = false
-    /// The identity of the takeover lease, present from the first deployment order with `takesOver`. Set by `mesh`, never by a
-    /// config file.
+    /// Identifies the lease for automatic failover. Present since the first deployment order that enabled `takesOver`. Set by
+    /// `mesh`, never by a config file.
     package var leaseOrigin: TakeoverLeaseIdentity?
-    /// The machine id of the home host; 0 if unknown. Another machine that takes the same host name may not create a new volume.
+    /// The machine id of the data's home host; 0 if unknown. A different machine that reuses the home host's name isn't allowed
+    /// to create a new volume.
     package var homeMachine: UInt64 = 0
     package var exceptions = ExcludedMounts()
     /// The maximum time for which the program is paused for a snapshot, in seconds.

@@ -1,8 +1,8 @@
-// The addresses and names of individual instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
+// The addresses and DNS names of a workload's individual instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
 //
-// An instance sends its tag in its announcements and at the start of each session. Its address is a hash of
-// the tag, without collision probing: on a collision, the instance appears at its workload's address and is
-// omitted from lists.
+// Each instance sends its identifying tag (`InstanceAddressTag`) in its announcements and at the start of each session. The
+// instance's address is a hash of that tag. If the hash collides, no other address is tried: the instance appears at its
+// workload's shared address, and is omitted from lists of instances.
 
 import Identity
 import Primitives
@@ -17,12 +17,13 @@ extension SidecarCore {
         ownInstanceAddress = VirtualAddressTable.preferredAddress(
             name, instance: tag, domain: domain, in: ranges.own)
         _ = addresses?.assignAddress(to: name, instance: tag)
-        // Unreserve the workload's shared address, so that it can refer to the other instances of this workload.
+        // Stop reserving the workload's shared address for this instance, so that the address can refer to the workload's other
+        // instances.
         addresses?.own = nil
     }
 
-    /// Assigns and returns the virtual address of another instance. Returns nil if there is no tag, or if the address is taken.
-    /// This instance's predecessor has the same tag as this instance, and therefore gets nil.
+    /// Assigns a virtual IP to another instance, and returns that address. Returns nil if `tag` is nil, or if the address is
+    /// taken. The instance that this one replaced has the same tag as this one, so the result for that instance is nil too.
     @discardableResult
     mutating func assignPeerInstanceAddress(tag: InstanceAddressTag?, workload name: WorkloadName) -> UInt32?
     {
@@ -35,7 +36,8 @@ extension SidecarCore {
         return address
     }
 
-    /// Stores the peer's description of its instance, which it sends once per session, before any flows and verdicts.
+    /// Stores the addressing information of the peer's instance. The peer sends this once per session, before any flows and
+    /// access decisions.
     mutating func handleInstanceAddressInfo(_ statement: InstanceAddressInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
@@ -91,8 +93,9 @@ extension SidecarCore {
         for (name, label, hasProject) in MeshDNSNames.candidateInstances(
             forHostName: asked, namespace: namespace)
         where isKnownWorkload(name) {
-            // Match only known labels, or numbers in a name with a project prefix. A name like `db-backup` may be a machine on
-            // the local network, whose lookup must not wait for `db`.
+            // Treat the name as an instance name only if its suffix is a known instance label, or is a number and the name has a
+            // project prefix. A name like `db-backup` may be a machine on the local network, and its lookup must not wait for the
+            // workload `db`.
             let isKnown: Bool =
                 addresses?.latestInstanceTag(of: name, label: label) != nil
                 || hasProject && UInt16(label) != nil
@@ -129,8 +132,8 @@ extension SidecarCore {
         let live: InstanceAddressTag? = liveInstanceTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
             guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
-            // Return the loopback address if the calling workload appeared at one. Programs often follow a reverse lookup with a
-            // forward lookup, and compare the addresses.
+            // If the workload's inbound connections appeared to come from a loopback address, return the instance's loopback
+            // address. Programs often follow a reverse DNS lookup with a forward lookup, and compare the two addresses.
             let isLocal: Bool =
                 callees[name] == nil && callers[name].map(VirtualAddressTable.isLoopbackSourceAddress) == true
             return isLocal ? VirtualAddressTable.loopbackSourceAddress(of: address) : address
@@ -149,8 +152,8 @@ extension SidecarCore {
     mutating func holdDialForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
-            // Start discovering all remaining callees, because the unknown address may belong to an instance of a workload that
-            // hasn't been looked up yet.
+            // The address is unknown, but may belong to an instance of a callee that hasn't been looked up yet. So start
+            // discovery for all such callees.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { startUsingCallee(name) }

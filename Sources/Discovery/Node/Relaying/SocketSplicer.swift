@@ -126,7 +126,8 @@ private struct SplicerLoop {
     /// The number of bytes that one direction may forward before yielding to others.
     private static let turnBytes = 1 << 20
     private static let pipesKept = 32
-    /// Traffic counts as streaming once the decaying total `lately`, which is reduced every 10 ms, reaches this number of bytes.
+    /// Traffic counts as streaming once `lately` reaches this number of bytes. `lately` is a total of recently forwarded bytes,
+    /// which decays every 10 ms.
     private static let streamBytes = 32 << 10
     /// The number of bytes per loop iteration below which streaming traffic is batched.
     private static let pieceBytes = 48 << 10

@@ -1,4 +1,4 @@
-// The domain's manager hosts as this host sees them, with advice for the case that none is reachable.
+// This host's view of the domain's manager hosts. Also produces advice for the user when no manager is reachable.
 
 import Glibc
 import HostSupport
@@ -74,14 +74,15 @@ package struct DomainManagers {
     /// Advice for a domain without a reachable manager. Nil if this host is a manager or has a `problem`, a manager responds, the
     /// root key is stored offline, or no lost host is known.
     package var takeoverAdvice: String? {
-        // Don't advise a takeover if this host has a problem itself, because the managers may be running and refusing it.
+        // Don't advise taking over as manager if this host has a membership problem. The managers may be running and refusing
+        // this host.
         guard problem == nil else { return nil }
         guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && isManagerHost($0) })
         else {
             return nil
         }
         guard let lost = roster.managers.first?.host else {
-            // The roster is empty under earlier releases, which don't record which host has the root key.
+            // Earlier releases don't record which host has the root key, so the list of managers (the roster) is empty.
             let missing = hosts.filter { !$0.isHere }.map(\.name)
             guard let first = missing.first else { return nil }
             return "if the first host is permanently lost, take over here: mesh hosts remove "

@@ -35,7 +35,8 @@ package enum StoredOrders {
         currentAndPreviousSpecs(in: paths).map(\.images)
     }
 
-    /// Returns the specs of the current orders, of their previous orders, and of each workload's first instance on this host.
+    /// Returns the specs of each workload's current deployment orders, its previous deployment orders, and its first instance on
+    /// this host.
     package static func currentAndPreviousSpecs(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.storeKey(of: name)

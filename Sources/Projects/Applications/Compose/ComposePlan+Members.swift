@@ -101,7 +101,8 @@ extension ComposePlan {
                 "\(owner.service) runs no image, so network_mode can't share its network",
                 fix: "connect to it by name instead of localhost")
         }
-        // Reject a network owner that looks like a VPN, because the services that share its network would silently bypass its tunnel.
+        // Reject the merge if the service that owns the network looks like a VPN client. The services that share its network
+        // would silently bypass the VPN's tunnel.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
             !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
         else {
@@ -139,7 +140,8 @@ extension ComposePlan {
             !own.placement.conditions.contains($0)
         }
         joined.configuration.needs += other.needs
-        // Set the workload's restart policy, which applies once all programs have exited. Each program also restarts by its own policy.
+        // Choose the restart policy of the merged workload, which applies once all of its programs have exited. Each program also
+        // keeps its own restart policy.
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }

@@ -39,21 +39,23 @@ package struct MountRoles {
         package var host: String = ""
         /// The volumes that exist on any host, as `NAMESPACE/NAME`.
         package var storedVolumes: Set<String> = []
-        /// Returns the directory on this host that a bind volume represents, or represented before the volume moved.
+        /// Given the volume that backs a bind mount, returns the mount's directory on this host. If the volume has moved, returns
+        /// the directory that it had before the move.
         package var bindDirectory: (_ title: String) -> String? = { _ in nil }
         /// The directory from which this host last applied each of the project's services.
         package var serviceDirectories: [String: String] = [:]
-        /// The specs in the current deployment orders of all projects.
+        /// The specs of the currently deployed workloads of all projects.
         package var standing: [WorkloadSpec] = []
         /// The hosts that run each currently deployed workload.
         package var running: [WorkloadName: Set<String>] = [:]
-        /// Whether all hosts can move every kind of mount. False while any host runs a release that moves only named volumes.
+        /// Whether all hosts support moving the data of every kind of mount to another host. False while any host runs a release
+        /// that moves only named volumes.
         package var movesAll = true
         package var kind: (String) -> FileKind = { _ in .directory }
         /// Returns the reason why a directory's files can't be distributed to other hosts, or nil if they can.
         package var obstacleToTravel: (String) -> String? = { _ in nil }
-        /// Resolves the host's symbolic links. Initially tracks the writable bind mounts of the current orders. The mounts of the
-        /// applied services are added later.
+        /// The host's writable bind mounts, which are also used to resolve the host's symbolic links. Initially these are the
+        /// mounts of the deployed workloads. The mounts of the services being applied are added later.
         package var binds = WritableBindMounts()
 
         package init() {}
@@ -63,16 +65,18 @@ package struct MountRoles {
 
     /// The mounts of each service, in the order of the services.
     package private(set) var mounts: [[Mount]]
-    /// The reason for each role that mesh chose without the file specifying it, keyed by the mount's path.
+    /// Explains each mount role that mesh chose because the project file specified none. Keyed by the mount's path.
     package private(set) var reasons: [String: String] = [:]
-    /// The existing bind volumes that a new, enclosing mount absorbs, mapped to that mount's path.
+    /// The volumes of existing bind mounts that lie inside a new bind mount and become part of it. Maps each volume to the new
+    /// mount's path.
     package private(set) var absorbed: [String: String] = [:]
 
     private let services: [Service]
     private let surroundings: HostContext
-    /// The project's existing data bind mounts, for each directory from which a service is read.
+    /// The project's existing bind mounts with the data role, keyed by the directory from which a service's definition is read.
     private var standingRoots: [String: BindMountRoots] = [:]
-    /// The host paths that the project's current orders write to directly, each with the hosts that run its service.
+    /// The host paths to which the project's deployed services write directly. Each path is listed with the hosts that run the
+    /// writing service.
     private lazy var writtenPaths: [(path: String, hosts: Set<String>)] = findWrittenPaths()
 
     /// - Parameter services: the services of one namespace.
@@ -98,8 +102,9 @@ package struct MountRoles {
         confineNestedBinds()
     }
 
-    /// Sets `subpath` for bind mounts inside a writable bind mount, so that the launcher confines them even if a workload later
-    /// creates a link. Data mounts are already confined to their volume.
+    /// Sets `subpath` on each bind mount that lies inside a writable bind mount. The launcher then keeps the inner mount within
+    /// the outer one, even if a workload later creates a symbolic link in the path. Data mounts are already confined to their
+    /// volume.
     private mutating func confineNestedBinds() {
         for index in mounts.indices {
             for (number, mount) in mounts[index].enumerated()
@@ -183,8 +188,8 @@ package struct MountRoles {
         let mount: Mount
         let role: Mount.Role
 
-        /// Returns whether this explicit role applies to `other`. A mount source has the same role in all services that mount the
-        /// source or one of its subdirectories.
+        /// Returns whether this user-declared role also applies to the mount `other`. A role declared for a mount source applies
+        /// in all services that mount the source or one of its subdirectories.
         func covers(_ other: Mount, of name: WorkloadName) -> Bool {
             if let path = mount.path { return other.path?.isWithin(path: path) == true }
             return other.source == mount.source
@@ -384,7 +389,7 @@ package struct MountRoles {
         return mount
     }
 
-    /// Returns the hosts on which the project's current orders write directly to the host directory `root`.
+    /// Returns the hosts on which the project's deployed services write directly to the host directory `root`, or to a path inside it.
     private mutating func hostsWriting(to root: String) -> Set<String> {
         Set(writtenPaths.filter { $0.path.isWithin(path: root) }.flatMap(\.hosts))
     }

@@ -127,7 +127,7 @@ package struct ProjectSourceArchiver {
             if digest != standing?.digest
                 || ProjectSourceArchiver.isHostUnavailable(standing?.host ?? "", paths)
             {
-                // Give this apply a later timestamp than the previous one, even if the hosts' clocks disagree.
+                // Make the new archive's timestamp later than that of the previous `mesh apply`, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
                 source = AppliedFilesArchive(
                     digest: digest, host: ImageServerWorkload.localHostName(paths) ?? "",

@@ -15,8 +15,8 @@ package enum ExposedSecrets {
     /// Returns a message that lists the names (never the values) of the secrets that `host` may have read, or an empty string if
     /// there are none. Call this while the node still knows the host.
     package static func exposureWarning(for host: KnownHost, in paths: MeshPaths) -> String {
-        // If the host has an operator key, assume that it could read all workloads, because the key may cover more names than the
-        // host may run.
+        // If the host has an operator key, assume that the host could read the secrets of all workloads. An operator key may
+        // cover more workloads than the host is allowed to run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.savedHostsOrEmpty(paths)[host.name]?.names ?? [] : []
         let earlier = HostsNeedingPlainTextOrders(
@@ -29,7 +29,7 @@ package enum ExposedSecrets {
                     !IdentityPattern.meshOwn.matches(spec.workload)
                 else { return nil }
                 let found = secretLocations(in: spec)
-                // A spec without a salt predates the encryption of deployment orders, so any host could read it.
+                // A spec without a salt (`saltLine`) is from before deployment orders were encrypted, so any host could read that spec.
                 guard
                     names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
                         || spec.saltLine.isEmpty

@@ -12,7 +12,8 @@ struct BindOrigins {
     private let view: DomainVolumeView
     private let standing: [WorkloadName: WorkloadSpec]
 
-    /// Maps each volume that backs a bind mount or an image's declared volume to a currently deployed mount of it.
+    /// Maps a volume to one currently deployed mount of that volume. Covers the volumes that back bind mounts or image-declared
+    /// volumes.
     private var dataMounts: [String: Mount] = [:]
     private let draft: PlanDraft
     /// The origin paths that don't exist on this host. Other hosts are asked about all of them in a single query.
@@ -37,8 +38,9 @@ struct BindOrigins {
         }
     }
 
-    /// Throws if a new bind mount of a parent directory would start without the data of an existing bind mount inside it. The new
-    /// mount starts from the user's directory, so the existing data must be stored there.
+    /// Throws if a new bind mount of a parent directory would start without the data of an existing bind mount inside that
+    /// directory. The new mount takes its initial data from the user's directory, so the existing mount's data must be stored
+    /// there.
     func validateMergedBinds(_ absorbed: [String: String]) throws(PlanRefusal) {
         for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
             guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
@@ -60,8 +62,9 @@ struct BindOrigins {
         }
         guard draft.openQuestions.isEmpty else { return }
         var found: [String: Mount.Origin?] = [:]
-        // Process writable mounts before read-only ones, because a reader may have run on another host than the writer, with a
-        // stale directory. Within each kind, process non-empty directories first, so that they decide their group's home host.
+        // Process writable mounts before read-only ones. A reading service may have run on a different host than the writing
+        // service, and seen a stale directory there. Within each kind, process non-empty directories first, so that those decide
+        // the home host of their volume group.
         for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
@@ -79,7 +82,8 @@ struct BindOrigins {
         }
     }
 
-    /// Sets each origin whose host is `former` (by default, undecided) to the spec's home host.
+    /// Sets the origin host of the spec's mounts to the spec's home host, wherever the origin host is currently `former`. The
+    /// default, an empty string, selects the mounts whose origin host is undecided.
     static func defaultOriginsToHome(_ spec: inout WorkloadSpec, after former: String = "") {
         let home = spec.placement.home
         for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
@@ -118,15 +122,16 @@ struct BindOrigins {
             return former.origin?.host == here
                 ? former.origin.map { known in
                     var moved: Mount.Origin = known
-                    // Switch to the new path only if it has files or the old one is missing, because a second checkout has none
-                    // of the first one's data.
+                    // Switch the origin to the newly applied path only if that path has files, or the old path no longer exists.
+                    // A second checkout of the project has none of the first checkout's data.
                     if hasFilesHere(mount) || !draft.exists(known.path) {
                         moved.path = mount.origin?.path ?? known.path
                     }
                     return moved
                 } : former.origin
         }
-        // The volume still exists although its deployment orders were removed, so its origin is the host that reports its location.
+        // The volume's workloads are no longer deployed, but the volume still exists. Use as its origin the host whose status
+        // reports a directory for the volume.
         if mount.isBackedByImplicitVolume, isStoredOnAnyHost([volume]) {
             let holder = view.hosts.map(\.hostStatus).first {
                 $0.details.lineages?[volume]?.location.isEmpty == false
@@ -141,9 +146,9 @@ struct BindOrigins {
         var host: String? = hostThatLastUsed(mount, in: spec)
         if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
-            // Mark the origin of an empty directory as optional, so that the home host needn't have the directory. A path outside
-            // the project stays required if the placement conditions exclude this host, or if only another host may have the
-            // path.
+            // If the directory is empty, mark its origin as optional, so that the home host needn't have the directory. A path
+            // outside the project stays required in two cases: the placement conditions exclude this host, or the path is missing
+            // here and another host may have it.
             let isNamed: Bool =
                 view.status(of: here).map { !spec.placement.conditions.allSatisfy($0.meets) } ?? true
             let isKnown: Bool =
@@ -177,8 +182,8 @@ struct BindOrigins {
         }
     }
 
-    /// Returns the host on which the deployed workload used this mount's data before the mount had its current role, or nil if no
-    /// such host is known.
+    /// Handles a mount whose role has changed. Returns the host on which the deployed workload used the mount's data before that
+    /// change, or nil if no such host is known.
     private func hostThatLastUsed(_ mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {
@@ -203,7 +208,7 @@ struct BindOrigins {
         let running: HostStatus? = statuses.first {
             $0.assignments.keys.contains { $0.workload == spec.workload }
         }
-        // Fall back on the hosts' instance lists, because a stopped instance stays listed on its last host.
+        // If no host runs the workload, search the hosts' instance lists. A stopped instance stays listed on the host that last ran it.
         return
             (running
             ?? statuses.first { $0.details.instances?.contains { $0.slot.workload == spec.workload } == true })?

@@ -1,5 +1,5 @@
-// Keeps the paths of the current deployment order when a project is applied from another checkout, so that applying identical
-// files changes nothing. A path is kept only if it merely identifies data or files that the domain already has.
+// Keeps a deployed workload's file paths when its project is applied from another checkout, so that applying identical files
+// changes nothing. A deployed path is kept only if the path serves merely to identify data or files that the domain already has.
 
 import Applications
 import Workloads

@@ -30,11 +30,13 @@ package struct ProjectIdentityResolver {
     package let typedDirectory: String?
     /// The name and directory with all symbolic links resolved, or nil if the path has no links.
     package var resolved: Candidate?
-    /// The candidates for the other directories in `releases`, if a symbolic link points into that directory.
+    /// If a symbolic link points into a directory named `releases`, as with Capistrano: a candidate for each other subdirectory
+    /// of `releases` that no symbolic link points to.
     package var otherReleases: [Candidate] = []
     /// The target of the symbolic link that gives the project its name, or nil if the name is explicit.
     package var linkTarget: String?
-    /// The project's name without the variables that earlier releases ignored, or nil if none of them is set.
+    /// The name that earlier releases gave the project, because they ignored some of compose's variables. Nil if none of those
+    /// variables is set.
     package var nameWithoutVariables: String?
 
     private var name: String { ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }
@@ -44,12 +46,13 @@ package struct ProjectIdentityResolver {
         self.typedDirectory = typedDirectory
     }
 
-    /// Returns whether this recorded identity determines the project, regardless of which other projects exist.
+    /// Returns whether the stored identity `recorded` is enough to identify the project, so that the other existing projects
+    /// needn't be considered.
     package func isDetermined(by recorded: ComposeProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
-    /// The identity to use with a host whose release can't list its projects.
+    /// The project identity to use when a host runs an earlier release that can't list its projects.
     package var earlierIdentity: ComposeProjectIdentity {
         ComposeProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
     }
@@ -66,8 +69,8 @@ package struct ProjectIdentityResolver {
         if let found = try projectOfEarlierRelease(matching: [resolved].compactMap { $0 }, among: projects) {
             return found
         }
-        // Don't match an alias that belongs to another link: many applications call their symbolic link `current`, and earlier
-        // releases kept their projects separate.
+        // Skip a project whose name is an alias for a different symbolic link. Many applications call their symbolic link
+        // `current`, and earlier releases treated those applications as separate projects.
         let named: [KnownProject] = projects.filter {
             $0.identity.name == name
                 && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
@@ -78,8 +81,8 @@ package struct ProjectIdentityResolver {
         if !mayBeOwn, let found = try projectOfEarlierRelease(matching: otherReleases, among: projects) {
             return found
         }
-        // Over ssh the match is ambiguous, because no record says whether this symbolic link refers to an earlier project or to a
-        // later one named after the link.
+        // When the project is applied over ssh, the match is ambiguous. Nothing records whether this symbolic link refers to a
+        // project from an earlier release, or to a later project that was named after the link.
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
         if mayBeOwn, try projectOfEarlierRelease(matching: otherReleases, among: aliases) != nil {
             throw ambiguityError(named)
@@ -129,7 +132,8 @@ package struct ProjectIdentityResolver {
         }
     }
 
-    /// Picks one of several matching projects, preferring the one that earlier releases chose for this spelling of the name.
+    /// Picks one of several matching projects. Prefers the project whose namespace earlier releases would derive from `spelling`,
+    /// the project's name as written.
     private func preferredProject(among matches: [KnownProject], createdAs spelling: String)
         throws(PlanRefusal)
         -> KnownProject?
@@ -185,8 +189,8 @@ package struct ProjectIdentityResolver {
             exitCode: 2)
     }
 
-    /// Throws if the symbolic link may previously have pointed to an existing project, such as `crm-1.0` before `crm-1.1`. That
-    /// project may also be unrelated, so the user has to decide.
+    /// Throws if the project's symbolic link may previously have pointed to the directory of an existing project, such as
+    /// `crm-1.0` before `crm-1.1`. The existing project may also be unrelated, so the user has to decide.
     private func rejectRetargetedLink(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }
         func lettersOfName(_ name: String) -> String { ProgramName.sanitized("a" + name).filter(\.isLetter) }

@@ -1,11 +1,13 @@
-// The domain's record of the jobs that have run. Performs no I/O.
+// The domain's ledger of the jobs that have run. Performs no I/O.
 //
 // Theory of operation
 //
-//   The scheduler doesn't know this record, and assigns a job's instance to another host whenever the previous host has left.
-//   That host checks its ledger first, and shows a recorded run as finished without starting it. Each host takes the latest
-//   record of each instance from all host statuses, and republishes it in its own. So a record outlives the host that created it.
-//   A new run, as after `mesh restart`, has a different ID, and the records of the previous run are dropped.
+//   The scheduler doesn't consult this ledger, and assigns a job's instance to another host whenever the previous host has left.
+//   The new host checks its ledger first. If the run is recorded there, the host shows the run as finished and doesn't start it.
+//
+//   Each host takes the latest record of each instance from all host statuses, and republishes that record in its own status. So
+//   a record outlives the host that created it. A new run, as after `mesh restart`, has a different ID, and the records of the
+//   previous run are dropped.
 
 import Identity
 import Primitives
@@ -32,7 +34,7 @@ package struct JobRunLedger: Sendable {
         }
     }
 
-    /// The record of an instance, or nil unless it belongs to the run that the deployment order requests.
+    /// The record of a job instance's run. Nil unless the record is for the run that the job's deployment order currently requests.
     package subscript(slot: Slot) -> JobRunRecord? {
         records[slot].flatMap { $0.run == runs[slot.workload] ? $0 : nil }
     }

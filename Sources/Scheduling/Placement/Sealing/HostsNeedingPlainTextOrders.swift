@@ -1,21 +1,26 @@
-// Tracks the hosts whose release predates encrypted orders, and the workloads whose orders must be in plain text for them.
+// Tracks the hosts whose release predates encrypted deployment orders, and the workloads whose orders must be in plain text for
+// those hosts.
 //
-// A host's status is unsigned, so it alone never causes plain text. That also takes signed data: the host's own announcement, and
-// the names in its issuer's certificate. So a host that pretends to be old exposes only orders that it may read anyway.
+// A host's status is unsigned, so a status alone never causes an order to be written in plain text. Signed data is required too:
+// the host's own announcement, and the workload names in its issuer's certificate. So a host that pretends to run an old release
+// exposes only orders that it may read anyway.
 
 import Identity
 import Primitives
 
 package struct HostsNeedingPlainTextOrders: Hashable, Sendable {
-    /// For each host whose status is from a release without encrypted orders, the workload names that it has proved it may run.
+    /// Maps each host whose status shows a release without encrypted deployment orders to the workloads that the host has proved
+    /// it may run.
     package private(set) var names: [String: [IdentityPattern]] = [:]
     private var living: Set<String> = []
-    /// Whether this host's node process is from a release without encrypted orders, which doesn't report what other hosts may run.
+    /// Whether this host's node process is from a release without encrypted deployment orders. Such a node doesn't report which
+    /// workloads other hosts may run.
     package private(set) var hasEarlierNode = false
 
     package init() {}
 
-    /// Finds the hosts of earlier releases among `others`. `known` has the hosts that this host's node process has verified.
+    /// Finds the hosts in `others` that run a release without encrypted deployment orders. `known` contains the hosts that this
+    /// host's node process has verified.
     package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
     {
         hasEarlierNode = known[own]?.readsSealedOrders == false
@@ -40,7 +45,8 @@ package struct HostsNeedingPlainTextOrders: Hashable, Sendable {
         IdentityPattern.meshOwn.matches(name) || names.keys.contains { mayRun($0, name) }
     }
 
-    /// Returns whether `host` can't read the workload's orders. Such a host neither runs its instances nor coordinates their placement.
+    /// Returns whether `host` runs a release that can't decrypt the workload's deployment orders, and those orders aren't kept in
+    /// plain text. Such a host neither runs the workload's instances nor coordinates their placement.
     package func isUnableToReadOrders(_ host: String, of name: WorkloadName) -> Bool {
         names[host] != nil && !mustKeepPlainTextOrders(of: name)
     }

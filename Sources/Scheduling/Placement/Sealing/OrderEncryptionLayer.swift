@@ -1,16 +1,17 @@
-// Encrypts and decrypts deployment orders as they pass between a host and the domain's store, which every host has.
+// Encrypts and decrypts deployment orders as they pass between a host and the domain's shared store, which every host has.
 //
 // Theory of operation
 //
 //     [ outline with its signature, certificate, seal ]     the first two are empty if no operator key was available
 //
-//   The seal is the whole signed order, encrypted. A host that can decrypt it follows and stores that order, as if it had arrived
-//   in plain text. Other hosts follow the outline (`WorkloadSpec.publicOutline`), a redacted spec that suffices to place the workload
-//   and open its ports.
+//   The seal is the whole signed deployment order, encrypted. A host that can decrypt the seal (a reader) applies and stores the
+//   order, as if it had arrived in plain text. Other hosts apply the outline (`WorkloadSpec.publicOutline`), a redacted spec
+//   that suffices to place the workload and open its ports.
 //
-//   So any reader can encrypt an order again for a host that has joined, or write it in plain text for a host of an earlier
-//   release, without changing the order. Readers compare the store with the keys that they know, and take turns in the order of
-//   their names. Usually the first has repaired an entry before the second one's turn.
+//   The seal contains the signature, so any reader can repair a store entry without changing the deployment order. The reader
+//   encrypts the order again for a host that has joined, or writes it in plain text for a host of an earlier release. Readers
+//   compare the store's entries with the public keys that they know, and take turns to repair them, sorted by host name. Usually
+//   the first reader has repaired an entry before the second reader's turn.
 
 import Identity
 import Orders
@@ -37,20 +38,21 @@ package struct OrderEncryptionLayer {
 
     private let sealer: MultiRecipientEncryptor
     private var own: [OrderDecryptionKey] = []
-    /// The operator keys in `own` that the domain trusts.
+    /// Those of this host's decryption keys (`own`) that are operator keys and that the domain trusts.
     private var signers: [OrderDecryptionKey] = []
     private var readers = OrderReaderRegistry()
     private var trust: OrderVerifier?
     private var stored: [String: StoredOrderInfo] = [:]
     private var records: [String: [UInt8]] = [:]
-    /// `turns` has the time at which this host may rewrite each store key. `pauses` has the earliest time for a repeated rewrite.
+    /// For each store key, `turns` has the time at which this host may rewrite the entry. `pauses` has the earliest time at which
+    /// this host may rewrite the same entry again.
     private var turns: [String: MonotonicTime] = [:]
     private var pauses: [String: MonotonicTime] = [:]
-    /// The keys whose stored orders may need to be encrypted again. While `isOutdated` is set, all keys are checked.
+    /// The store keys whose deployment orders may need to be encrypted again. While `isOutdated` is set, all store keys are checked.
     private var doubts: Set<String> = []
     private var isOutdated = false
 
-    /// Creates the sealing state from a `seed` of 32 random bytes.
+    /// Initializes the encryptor with `seed`, which is 32 random bytes.
     package init(seed: [UInt8]) { sealer = MultiRecipientEncryptor(seed: seed) }
 
     /// Returns the workload whose current or previous order is stored under `key`, or nil for any other key.
@@ -73,10 +75,12 @@ package struct OrderEncryptionLayer {
         own.contains { $0.certificate.coversWorkload(name) }
     }
 
-    /// The certificates of all verified readers. The set changes whenever the readers of any workload do.
+    /// The certificates of all verified keys to which deployment orders are encrypted. This set changes whenever the keys that
+    /// may read any workload's orders change.
     package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
 
-    /// Sets this host's decryption keys, with the issuer's first, and the current trust bundle and revocations.
+    /// Sets this host's decryption keys, and the current trust bundle and revocations. The first of `keys` is the key of this
+    /// host's issuer.
     package mutating func updateKeysAndTrust(
         _ keys: [OrderDecryptionKey], _ trust: OrderVerifier, at now: WallTime
     ) {
@@ -102,7 +106,8 @@ package struct OrderEncryptionLayer {
         if readers.readers != before { isOutdated = true }
     }
 
-    /// The keys that this host publishes. If the issuer's certificate covers all workloads, only the issuer's key is published.
+    /// The decryption keys whose public halves this host publishes in the shared store. If the issuer's certificate covers all
+    /// workloads, only the issuer's key is published.
     private var publishedKeys: [OrderDecryptionKey] {
         own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
     }
@@ -115,7 +120,7 @@ package struct OrderEncryptionLayer {
         isOutdated = true
     }
 
-    /// Returns this host's reader records that the store lacks, and marks them as written.
+    /// Returns this host's signed public key records that the shared store lacks, and marks those records as written.
     package mutating func takeUnpublishedReaderRecords() -> [(key: String, value: [UInt8])] {
         publishedKeys.compactMap { own in
             let key = OrderReaderRegistry.storeKey(for: own.certificate)
@@ -156,8 +161,8 @@ package struct OrderEncryptionLayer {
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
             entry.outline = (outline.version, Array(fields.elements[..<2]))
         }
-        // Don't track an order that decrypts but can't be decoded. It is from a later release, and is left to the hosts that
-        // understand it.
+        // Don't track a deployment order that decrypts but can't be decoded. Such an order is from a later release, so leave it
+        // to the hosts that understand it.
         stored[key] = bytes != nil && order == nil ? nil : entry
         return bytes ?? (fields[0] == .bytes([]) ? nil : value)
     }
@@ -190,8 +195,8 @@ package struct OrderEncryptionLayer {
         return outline.parts
     }
 
-    /// Returns a key of this host that can sign the order's redacted outline. Returns nil if this host has none, or if the
-    /// order's own signing key was revoked.
+    /// Returns one of this host's keys that can sign the redacted form (outline) of the deployment order. Returns nil if this
+    /// host has no such key, or if the key that signed the full order was revoked.
     private func keyToSignRedactedOrder(of order: PlacementOrder, _ bytes: [UInt8]) -> OrderDecryptionKey? {
         guard let name = order.spec?.workload, trust?.isSigningKeyRevoked(ofOrder: bytes) == false else {
             return nil
@@ -206,11 +211,11 @@ package struct OrderEncryptionLayer {
     /// Marks a key to be checked for repair. Call this when this host's order for that key changes.
     package mutating func markForReencryptionCheck(_ key: String) { doubts.insert(key) }
 
-    /// Returns the keys whose orders this host must write to the store again now.
+    /// Returns the store keys whose deployment orders this host must now write to the shared store again.
     ///
     /// - Parameters:
-    ///   - held: returns the order that this host has for a key.
-    ///   - precedes: returns whether a host is alive and its turn comes before this host's.
+    ///   - held: returns this host's copy of the deployment order for a store key.
+    ///   - precedes: returns whether the given host is alive and gets its turn to rewrite before this host.
     package mutating func storeKeysDueForRewrite(
         localOrder held: (String) -> [UInt8]?, hostGoesFirst precedes: (String) -> Bool, at now: MonotonicTime
     ) -> [String] {
@@ -245,7 +250,8 @@ package struct OrderEncryptionLayer {
                 !entry.isReadable || earlier.mustWritePlainTextOrders(of: name)
                 || readers.authorizedReaders(for: name).contains { !hints.contains($0.hint) }
         }
-        // Repair only if the store has the same order as this host. Conflicts between different orders are resolved by `OrderConflictResolver`.
+        // Repair the entry only if the shared store has the same deployment order as this host. `OrderConflictResolver` handles
+        // the case that the two differ.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
             let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt
@@ -255,7 +261,7 @@ package struct OrderEncryptionLayer {
 }
 
 extension Limits {
-    /// The interval between two hosts' turns to repair an encrypted order.
+    /// Hosts take turns to rewrite a deployment order whose encryption needs repair. This is the interval between two hosts' turns.
     static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
     /// The minimum interval between two rewrites of one store key by one host. This limits rewrites while hosts disagree about
     /// who may read the order.

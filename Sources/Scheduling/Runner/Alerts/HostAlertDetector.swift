@@ -25,7 +25,8 @@ struct HostAlertDetector {
 
     func allConditions(on host: String) -> [AlertCondition] { others + services.alertConditions(on: host) }
 
-    /// Checks the host, and returns the problems that have begun or been resolved since the last call.
+    /// Checks the host for alert conditions, and returns the conditions that have begun or ended since the last call. `isOver` is
+    /// true for a condition that has ended.
     mutating func detectChanges(
         onHost host: String, _ placings: [PlacementContext], at now: MonotonicTime
     ) -> [(trouble: AlertCondition, isOver: Bool)] {
@@ -50,7 +51,7 @@ struct HostAlertDetector {
         found += reported.persistentConditions(written, known: others, at: now).filter {
             !own.contains($0.key)
         }
-        // A problem that is already open keeps its original text, including the figures in it.
+        // If an alert was already raised, keep its original text, even if the figures in that text have changed.
         let former = others
         let keys = Set(found.map(\.key))
         others = found.map { trouble in former.first { $0.key == trouble.key } ?? trouble }
@@ -105,7 +106,8 @@ struct HostAlertDetector {
     private func certificateConditions(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
         var (found, now) = ([AlertCondition](), WallTime.current())
         guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
-        // Alert only if instances are assigned here, because a node that has just been started first renews its issuer certificate.
+        // Raise the alert only if instances are assigned to this host. A node that has just been started first renews its issuer
+        // certificate.
         if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {

@@ -37,7 +37,7 @@ struct RunningHealthCheck {
             throw failure
         }
         output = ends[0]
-        // The program's end of the pipe blocks when it is full, as programs expect.
+        // Make the pipe's write end blocking, because programs expect a write to a full pipe to block.
         _ = fcntl(ends[1], F_SETFL, 0)
         let request = ProgramControlMessage.begin.encoded()
         mesh_send(connection, request, request.count, [file, null, ends[1], ends[1]], 4)

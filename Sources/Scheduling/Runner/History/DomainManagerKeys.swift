@@ -1,4 +1,5 @@
-// Tracks the domain's manager hosts by their signed records in the shared store, and this host's own key if it is a manager.
+// Tracks the domain's manager hosts, using the signed record (`ManagerAlertRecord`) that each manager publishes in the shared
+// store. Also holds this host's own key if this host is a manager.
 
 import Identity
 import Orders
@@ -9,10 +10,10 @@ import Workloads
 
 struct DomainManagerKeys {
     private(set) var own: ManagerSigningKey?
-    /// The other hosts' verified records.
+    /// The verified records that other managers have published, by host name.
     private(set) var records: [String: ManagerAlertRecord] = [:]
-    /// The unverified records as received. They are retained because a record can arrive before the trust bundle that contains
-    /// its root.
+    /// The managers' records as received, before verification. These bytes are retained because a record can arrive before the
+    /// trust bundle with the root that verifies the record.
     private var heard: [String: [UInt8]] = [:]
     private var trust: OrderVerifier?
 
@@ -46,9 +47,9 @@ struct DomainManagerKeys {
         }
     }
 
-    /// Applies revocations and new roots to the records, and reloads this host's key.
+    /// Verifies the managers' records again if revocations or root certificates have changed, and reloads this host's manager key.
     ///
-    /// - Returns: whether anything has changed.
+    /// - Returns: whether the verified records or this host's key have changed.
     mutating func refreshTrust(_ placing: PlacementContext) -> Bool {
         guard let current = try? placing.trust.loadCurrent() else { return false }
         let before = records

@@ -17,11 +17,11 @@ struct LauncherSpawner {
     let lock: Int32
     let platform: any RunnerPlatform
 
-    /// Forks a process that executes mesh-launch for `spec`, and returns its ID.
+    /// Forks a process that executes mesh-launch for `spec`, and returns the process ID.
     ///
     /// - Parameters:
-    ///   - isPlaced: whether the deployment order may come from another host, and so authorizes only this workload name.
-    ///   - hasOthers: whether other instances of the workload run here, possibly of another version during an update.
+    ///   - isPlaced: whether the deployment order may come from another host. Such an order authorizes only this workload's name.
+    ///   - hasOthers: whether other instances of the workload run on this host. During an update, those may be of another version.
     func startLauncher(
         _ spec: WorkloadSpec, isDomainOrder isPlaced: Bool, hasOtherInstances hasOthers: Bool = false
     ) throws(RunnerFailure) -> pid_t {
@@ -87,7 +87,8 @@ struct LauncherSpawner {
         LauncherSpawner.exitWithError("cannot execute \(program): \(String(cString: strerror(errno)))")
     }
 
-    /// Returns the instance's zero-based number. The directories of further instances have a suffix that starts at `.2`.
+    /// Returns the instance's zero-based number, parsed from the name of its directory. The first instance's directory has no
+    /// suffix, the second's ends in `.2`, and so on.
     private func instanceNumber(of name: WorkloadName) -> Int {
         let directory = files.directory(name).split(separator: "/").last ?? ""
         let number =
@@ -95,8 +96,8 @@ struct LauncherSpawner {
         return max(0, number - 1)
     }
 
-    /// Discards an instance's changes to its image's files. `mesh` sets aside the volumes that the image declares, and removes
-    /// the rest (`OrphanedLayerCleanup`).
+    /// Discards an instance's writable layer (its changes to the image's files). A `mesh` command (`OrphanedLayerCleanup`) keeps
+    /// the volumes that the image declares under another name, and deletes the other files.
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedImageChangesDirectory(name))/\(instanceNumber(of: name))"
@@ -120,7 +121,8 @@ struct LauncherSpawner {
         }
     }
 
-    /// Like `run(mesh:with:)`, but in a new process group, so that a signal to the group also reaches the tools that the command runs.
+    /// Like `startMeshCommand`, but starts the command in a new process group, so that a signal to the group also reaches the
+    /// tools that the command runs.
     func startMeshCommandInNewGroup(_ words: [String], with variables: [String]) -> pid_t? {
         let process: pid_t? = platform.startChildProcess(
             .command(words, variables: variables, parentDeathSignal: nil)

@@ -1,8 +1,9 @@
-// Watches launchers for their exit. A launcher may outlive its program while it delivers the program's last network traffic (draining).
+// Watches for launchers to exit. A launcher may outlive its program in order to deliver the program's last network traffic. This
+// is called draining.
 //
-// Such a launcher sends an `ProgramExitNotice`. The runner then treats the instance as exited, so that its successor starts immediately.
-// If the whole workload is being stopped, the instance stays in the phase `ending`, so that `mesh stop` and the gateway's ports
-// wait for it.
+// A draining launcher sends a `ProgramExitNotice`. The runner then treats the instance as exited, so that the instance's
+// replacement starts immediately. If the whole workload is being stopped, the instance instead stays in the phase `ending`, so
+// that `mesh stop` and the gateway's ports wait for the draining to finish.
 
 import CLinuxShims
 import Glibc
@@ -61,7 +62,8 @@ final class LauncherWatcher {
         close(fifo)
     }
 
-    /// Starts the stop timeout of draining launchers whose workloads were stopped or changed, and signals those that are overdue.
+    /// Starts the stop timeout for each draining launcher whose workload was stopped or changed. Sends a signal to each launcher
+    /// whose timeout has expired.
     func enforceDrainTimeouts(_ supervisor: InstanceSupervisor, isShuttingDown: Bool, at now: MonotonicTime) {
         for (process, launch) in draining {
             let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {

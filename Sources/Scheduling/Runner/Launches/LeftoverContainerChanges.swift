@@ -34,8 +34,9 @@ final class LeftoverContainerChanges {
         slots = found.subtracting(supervisor.kept.keys)
     }
 
-    /// Reserves workloads for this host after a reboot, if they have a local data marker and file system changes here. A
-    /// reservation ends when the workload runs here, or after `Limits.claimDuration`.
+    /// After a reboot, keeps workloads from moving to other hosts. This applies to a workload that has both leftover file system
+    /// changes and a marker file (`localDataMarkerFile`) on this host. The reservation ends when the workload runs here, or after
+    /// `Limits.claimDuration`.
     func reserveWorkloadsAfterReboot(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
     ) {
@@ -76,6 +77,7 @@ final class LeftoverContainerChanges {
 }
 
 extension Limits {
-    /// How long the other hosts leave an instance to the rebooted host that has its file system changes.
+    /// How long an instance stays reserved for a rebooted host that has the instance's file system changes. Other hosts don't
+    /// take the instance during this time.
     fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
 }

@@ -1,5 +1,5 @@
-// Writes the files embedded in a deployment order to this host's volumes. Frozen files (a snapshot of a volume's files in the
-// order, see `GeneratedVolume`) never replace existing data.
+// Writes the files embedded in a deployment order to this host's volumes. The files of a frozen volume never replace existing
+// data. A frozen volume is a user's volume whose files an earlier release embedded in the order; see `GeneratedVolume`.
 
 import Glibc
 import Identity
@@ -37,8 +37,8 @@ final class EmbeddedVolumeFiles {
         volumes.formUnion(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
     }
 
-    /// Finds the volumes that a previous runner wrote from orders. They are recognized by name, because only a runner gives such
-    /// names to regular files.
+    /// Finds the volumes that a previous runner created from files embedded in deployment orders. These volumes are recognized by
+    /// name, because only a runner gives such names to regular files.
     func findGeneratedVolumes(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in
@@ -55,8 +55,8 @@ final class EmbeddedVolumeFiles {
         volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.qualifiedName(ofVolume:)) })
     }
 
-    /// Deletes the volumes that were written from orders and are no longer referenced, so that old secrets don't stay on disk. An
-    /// order that is applied again brings its files again.
+    /// Deletes the unused volumes that were created from files embedded in deployment orders, so that old secrets don't stay on
+    /// disk. Applying such an order again recreates its files.
     func removeUnusedGeneratedVolumes(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?
     ) {
@@ -85,8 +85,8 @@ final class EmbeddedVolumeFiles {
         let path = paths.volumeDirectory(file.name, of: workload.namespace)
         let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
         if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
-            // The content is unchanged, but repair the mode and the owner, which a power failure under an earlier release may
-            // have lost.
+            // The file's content is unchanged. Still repair its mode and owner, which may have been lost in a power failure under
+            // an earlier release.
             var status = stat()
             guard lstat(path, &status) == 0,
                 status.st_mode & 0o777 != mode

@@ -10,7 +10,8 @@ import Workloads
 extension PlacementContext {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.storeKey(of: name)]?.order }
 
-    /// Returns the current or previous order that follows `key`, in the sort order of the shared store's keys.
+    /// Returns the deployment order whose store key sorts next after `key`. Both the current and the previous orders of workloads
+    /// are included.
     func nextStoredOrder(afterKey key: String) -> (key: String, value: [UInt8])? {
         allKeys.filter { $0 > key }.min().flatMap { next in encodedOrder(forKey: next).map { (next, $0) } }
     }
@@ -27,7 +28,8 @@ extension PlacementContext {
     /// Validates a deployment order, and returns it in the form in which it would be stored.
     func validateOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
         var order = try decodeUnredactedOrder(bytes)
-        // Store a local host order without the host's name, so that it survives a rename of the host.
+        // If a local order holds the settings of this host, store the order without the host's name, so that it still applies
+        // after the host is renamed.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
         }
@@ -39,15 +41,16 @@ extension PlacementContext {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
-        // Reuse the stored timestamp if the spec is unchanged, so that a stop changes only one byte of the file.
+        // If the spec is unchanged, reuse the timestamp of the stored deployment order. Stopping a workload then changes only one
+        // byte of the order's file.
         if let known, scope == .host, !isChange, !hasRollbackOrder(for: known.order) {
             order.issuedAt = known.order.issuedAt
         }
         return (order, scope == .host ? order.encodedUnsigned() : bytes)
     }
 
-    /// Writes those orders of a batch that start a workload. If one can't be written, the files already written are reverted to
-    /// the current orders.
+    /// Saves to disk the batch's deployment orders that start a workload. If a write fails, the files already written are
+    /// restored to the orders that are currently in effect.
     func saveOrderBatch(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime)
         throws(RunnerFailure)
     {
@@ -87,7 +90,8 @@ extension PlacementContext {
         return order
     }
 
-    /// Stores a workload's previous order from `mesh`, such as a fallback or an order that was signed again with another key.
+    /// Stores a deployment order that the `mesh` command submits as a workload's previous order. Examples are a fallback order,
+    /// or an order that was signed again with another key.
     func acceptPreviousOrder(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
         storePreviousOrder(bytes, forKey: try decodeUnredactedOrder(bytes).key, at: now)
     }
@@ -110,7 +114,7 @@ extension PlacementContext {
         store?.enqueueWrite(PlacementOrder.formerPrefix + key, bytes)
     }
 
-    /// Drops a local workload that the domain has taken over.
+    /// Stops managing a workload as local to this host, because the domain now manages it. The workload isn't stopped.
     func releaseWorkloadToDomain(_ name: WorkloadName) {
         removeOrders(name)
         placer.forgetWorkloadWithoutStopping(name)
@@ -188,8 +192,8 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// Writes an order back to the shared store, or puts it into effect. Files aren't synced, because other hosts have these
-    /// orders too.
+    /// Carries out a step of conflict resolution: writes a deployment order back to the shared store, or puts an order into
+    /// effect. The order's file isn't synced to disk, because other hosts have the order too.
     private func applyConflictResolution(_ step: OrderConflictResolver.Resolution, at now: MonotonicTime) {
         switch step {
         case .write(let key, let bytes): store?.enqueueWrite(key, bytes)
@@ -259,7 +263,8 @@ extension PlacementContext {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.update(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(for: spec) : nil
-            // Refresh the images now, because a placement forecast would otherwise treat them as missing until the next periodic check.
+            // Check now which of the spec's images this host has. Otherwise a placement forecast would treat the images as
+            // missing until the next periodic check.
             if scope == .domain { refreshImageAvailability(of: spec) }
             // Rescan the volumes immediately, because the workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
@@ -294,7 +299,8 @@ extension PlacementContext {
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.removeHost(name, ifStartedBy: order.lostHostCutoffMilliseconds)
         case .host(let name, _, _):
-            // Replay the readmitted host's status, which may have arrived before this order and isn't sent again until it changes.
+            // Pass the readmitted host's last status to the placer again. That status may have arrived before the order that
+            // readmits the host, and the host doesn't resend an unchanged status.
             guard placer.readmitHost(name), let status = store?.statuses[name] else { return }
             placer.update(status, at: MonotonicTime.current())
         }
@@ -313,8 +319,8 @@ extension PlacementContext {
         // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
-            // A standalone host can run a project file that was written for several hosts, so ignore the home host and conditions
-            // on labels that this host lacks.
+            // A standalone host can run a project file that was written for several hosts. So ignore the file's home host, and
+            // drop each placement condition on a label that this host doesn't have.
             work.placement.conditions.removeAll { facts.labels[$0.label] == nil }
             work.placement.home = ""
         }
@@ -326,8 +332,8 @@ extension PlacementContext {
         works[name]?.shouldRun == true || order(of: name)?.isPause == true
     }
 
-    /// Returns whether the spec is a port relay that only hosts of earlier releases need, because the gateway opens its ports on
-    /// this host.
+    /// Returns whether the spec is for a port relay, a workload that opens published ports on hosts of earlier releases. This
+    /// host doesn't need the relay, because the gateway opens those ports here.
     func isReplacedByGateway(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in

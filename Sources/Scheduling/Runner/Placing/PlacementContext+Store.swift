@@ -19,35 +19,35 @@ import Workloads
 struct DomainStoreState {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
-    /// The key of a message that names this host and the recipients of the next message; see `PublishedMessageRoutes`. A `StoreRelay`
-    /// announces its support for routes by sending this key.
+    /// The key of a routing message, which names this host and the recipients of the message that follows; see
+    /// `PublishedMessageRoutes`. A `StoreRelay` also sends this key, to announce that it supports routing.
     static let routeKey = "route"
 
-    /// The tag of a message that notifies a host of the start time of its latest known runner process.
+    /// The CBOR tag of a message that tells a host the latest start time that the sender knows for that host's runner.
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
     /// Returns whether values under this key are published as messages instead of being stored.
     static func isMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
-    /// The time from which this host is in sync: after the whole store was read and the replicas had a moment to connect. Nil
-    /// until the store was read.
+    /// The time from which this host counts as in sync with the shared store; nil until the whole store has been read. The time
+    /// is shortly after that read, so that the store's replicas have a moment to connect.
     fileprivate(set) var syncedAt: MonotonicTime?
     /// The last status of each other host, including hosts that were removed from the domain.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
     /// When the host's programs and volumes are checked next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     fileprivate var hasRoutes = false
-    /// The report in the last heartbeat.
+    /// The alert report that this host sent in its last heartbeat.
     fileprivate var sentReport: HostAlertReport?
     /// When the next status may be written.
     fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
-    /// The keys of this host's orders that the initial read of the store hasn't returned yet.
+    /// The store keys of deployment orders that this host has, but that the initial read of the shared store hasn't returned yet.
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
-    /// The latest heartbeat and its route message, until they are sent.
+    /// The latest heartbeat and the routing message that lists its recipients. Both are held here until they are sent.
     fileprivate var heartbeat: [(key: String, value: [UInt8])] = []
 
     /// Queues a write. A newer value replaces a pending one, so that the queue is bounded by the number of keys.
@@ -105,9 +105,9 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// Handles an entry or a message from the shared store.
+    /// Handles a stored entry or a transient message received from the shared store.
     ///
-    /// - Parameter key: an empty key means that all initial entries were delivered.
+    /// - Parameter key: the entry's or message's key. An empty key marks the end of the initial read of the store.
     func handleStoreEntry(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != DomainStoreState.beatKey else { return handleHeartbeatChannelMessage(value, at: now) }
         guard key != DomainStoreState.routeKey else {
@@ -150,7 +150,8 @@ extension PlacementContext {
             placer.update(status, at: now)
             runs.ledger.mergeRecords(from: status)
             if status.host == host {
-                // Publish the status again, because the stored one is from an earlier runner or from another machine with this name.
+                // Publish this host's status again. The status in the store was written by an earlier runner, or by another
+                // machine with the same host name.
                 store?.shown = nil
             } else {
                 store?.statuses[status.host] = status
@@ -195,8 +196,9 @@ extension PlacementContext {
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
-    /// Handles another host's report that it knows a later start time of this host's runner, and advances the start time past it.
-    /// A report of the current start time is ignored, because it answers a late heartbeat of the previous runner.
+    /// Handles another host's report that it knows a later start time for this host's runner. This host advances its own start
+    /// time past the reported time. A report that equals the current start time is ignored, because such a report answers a late
+    /// heartbeat of the previous runner.
     private func handleLaterStartTimeReport(_ fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
@@ -204,7 +206,7 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// When the next heartbeat is due, or nil while the store is unreachable.
+    /// The time at which this host's next heartbeat is due, or nil while the domain's shared store is unreachable.
     var nextHeartbeatTime: MonotonicTime? { store?.isConnected == true ? placer.nextHeartbeatTime : nil }
 
     /// Sends this host's heartbeat, if it is due.
@@ -238,8 +240,8 @@ extension PlacementContext {
         guard nextPublishAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
         store?.nextPublishAt = now + placer.minimumStatusInterval
-        // Queue the status before any order. Hosts that receive the order then already know which host runs or has reserved its
-        // instances.
+        // Queue this host's status ahead of any deployment order. A host that receives the order then already knows which host
+        // runs, or has reserved, the order's instances.
         let (key, status) = (DomainStoreState.statusPrefix + host, sealedStatus)
         store?.updates.removeAll { $0.key == key }
         store?.updates.insert((key, status), at: 0)

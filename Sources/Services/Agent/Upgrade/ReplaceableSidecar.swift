@@ -108,8 +108,9 @@ struct ReplaceableSidecar {
             throw replacementError("isn't ready after \(readySeconds) s")
         }
         if before?["withheld"].bool == true { _ = post("/readiness", "unready") }
-        // Wait for the previous sessions to be restored. When a callee's sidecar is replaced later, only the workloads that have
-        // a session with it learn of that and wait. The wait is limited because a peer may have exited.
+        // Wait until the new sidecar has restored the old sidecar's sessions. If a callee's sidecar is replaced later, only the
+        // workloads with a session to that callee learn of the replacement and wait for it. Limit the wait here, because a peer
+        // may have exited.
         _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasWorkloadExited || peers.isSuperset(of: known) }
         // Wait until this replica has caught up, because only then may the next replica be replaced.
         if instance.configuration?.consistency == .strong {

@@ -1,4 +1,5 @@
-// Removes or sets aside a project's data on this host, for a command issued locally or on another host.
+// Deletes a project's data on this host, or keeps the data under another name. The request may come from a command on this host
+// or on another host.
 
 import AgentLogic
 import ConfigFiles
@@ -25,8 +26,8 @@ extension DataDiscardRequest {
             ]))
     }
 
-    /// Decodes a remote request. Rejects data outside the owners' namespaces, because only the owners are checked against the
-    /// requesting host's operator key.
+    /// Decodes a request from another host. Only the services in `owners` are checked against that host's operator key, so data
+    /// outside those services' namespaces is rejected.
     package init(_ query: HostQuery) throws {
         func stringList(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try stringList("owners").map { try WorkloadName(argument: $0) })

@@ -35,7 +35,8 @@ package struct HostedRepository {
                 "no backups of \(volume) are stored for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
-        // Accept any well-formed key id if this host has only the spec's outline (redacted form), which lacks the password's hash.
+        // If this host has only the redacted spec (outline), accept any well-formed key id. The redacted spec lacks the hash of
+        // the backup password.
         let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == settings.usedKeyID else {

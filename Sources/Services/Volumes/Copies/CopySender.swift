@@ -26,7 +26,8 @@ package final class CopySender {
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// Whether the snapshot is a draft for a move (see `MoveSnapshotSource`). A draft isn't a valid copy, and its link can't be reused.
+    /// Whether the snapshot is a preliminary one (a draft) for moving the volumes; see `MoveSnapshotSource`. A draft isn't a
+    /// valid copy, and the connection that carried a draft can't be reused.
     package var isDraft: Bool { snapshot.isDraft }
 
     /// Verifies that the local volumes are the group's valid data, and takes the snapshot.
@@ -39,7 +40,8 @@ package final class CopySender {
         try self.init(unverified: group, tries: tries, paths, move: move)
     }
 
-    /// Takes an unverified snapshot on a former home host. The snapshot is used only for comparison.
+    /// Takes a snapshot on a former home host, without verifying that the local volumes are the group's valid data. The snapshot
+    /// is used only for comparison.
     convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
         try self.init(unverified: group, tries: 1, paths, move: MoveSnapshotSource())
     }
@@ -94,10 +96,10 @@ package final class CopySender {
             for: link.peer.host, in: snapshot.store)
     }
 
-    /// Updates the copy on `host`. If the content is unchanged, only refreshes the copy's timestamp. That needs no new entry in
-    /// the version history, and therefore no local write.
+    /// Updates the volumes' copy on `host`. If the content is unchanged, only the copy's timestamp is refreshed. A refresh adds
+    /// no entry to the version history, and so writes nothing on this host.
     ///
-    /// - Parameter isRoutine: whether an unchanged copy that is still recent may be skipped.
+    /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
     private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
         var record = record
         record.lineages = LineageRecords(paths: paths).lineages(
@@ -168,8 +170,8 @@ package final class CopySender {
         _ group: VolumeGroup, except served: [String], _ view: DomainVolumeView, _ paths: MeshPaths
     ) {
         let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
-        // Send no drop request without lineages (version histories), because the receiving host would treat it as a user's
-        // explicit removal.
+        // Don't ask hosts to drop their copies if the volumes' lineages (version histories) are missing. A host treats a drop
+        // request without lineages as a user's explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
         for host in view.hostsWithStaleCopies(of: group, excluding: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }

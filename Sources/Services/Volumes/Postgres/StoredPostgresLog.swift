@@ -1,13 +1,13 @@
-// The PostgreSQL write-ahead log received since the snapshot in this host's copy of a volume.
+// The PostgreSQL write-ahead log that this host has received since the snapshot in its copy of a volume.
 //
 // Theory of operation
 //
-//   The log is stored next to the copy and has its own lock, so it can grow while the next snapshot arrives. Its `state`
-//   file records the contiguous range of pages on disk, and the copy's timestamp advances only after that file is written.
-//   When the copy becomes a volume, the pages are written into its `pg_wal`, and the server replays them as after a crash.
+//   The log is stored next to the copy and has its own lock, so the log can grow while the next snapshot arrives. The log's
+//   `state` file records the contiguous range of pages on disk. The copy's timestamp advances only after that file is written.
+//   When the copy becomes the live volume, the pages are written into `pg_wal`, and PostgreSQL replays them as after a crash.
 //
-//   If the copy also has other services' data, the database must not get ahead of that data. The copy then keeps its
-//   snapshot's timestamp, and the log is applied to a second version of the database's volume, which is set aside.
+//   If the copy also has other services' data, the database must not get ahead of that data. The copy then keeps its snapshot's
+//   timestamp. The log is applied to a duplicate of the database's volume, and the duplicate is kept under another name.
 
 import AgentLogic
 import Glibc
@@ -63,7 +63,8 @@ package struct StoredPostgresLog {
         try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
     }
 
-    /// Returns the stored state if the stored log belongs to the snapshot's server run and includes the snapshot's last log page.
+    /// Returns the log's saved state if the log continues the snapshot, or nil otherwise. The log must come from the same run of
+    /// the PostgreSQL server as the snapshot, and must include the snapshot's last log page.
     private func state(continuing cluster: SnapshotPostgresCluster) -> State? {
         state.flatMap {
             $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)
@@ -77,7 +78,7 @@ package struct StoredPostgresLog {
 
     // MARK: Receiving
 
-    /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
+    /// Saves the metadata (`VolumeRecord`) of a newly received snapshot, and drops the log pages that the snapshot already includes.
     func rebase(ontoSnapshot snapshot: VolumeRecord, in directory: String) throws {
         var record = snapshot
         record.lineages = CopyRules.mergedLineages(
@@ -100,19 +101,21 @@ package struct StoredPostgresLog {
         try VolumeRecords(paths: paths).write(record)
     }
 
-    /// Appends a batch of log pages. Ignores a batch that doesn't start at the current position.
+    /// Appends a batch of log pages. Ignores a batch that doesn't start where the stored log ends.
     ///
-    /// - Parameter lineages: the home host's lineages. Empty if the batch has nothing new, or comes from an earlier release.
+    /// - Parameter lineages: the version histories of the home host's volumes. Empty if the batch has nothing new, or comes from
+    ///   an earlier release.
     func append(_ batch: PostgresLogBatch, lineages: [String: VolumeLineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
-            // Reject the log of a home host whose data was rolled back, because it doesn't continue this copy.
+            // Reject the batch if the home host's data was rolled back, because that host's log then doesn't continue this host's copy.
             let continued: [String: VolumeLineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
             guard CopyRules.mayDelete(continued, givenRemote: lineages) else { return }
             try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
-            // Store the lineages even if the batch is ignored, because the home host treats the next response as an acknowledgment.
+            // Store the lineages (version histories) even if the batch is ignored below. The home host treats this host's next
+            // response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
             try VolumeRecords(paths: paths).write(record)
         }
@@ -168,8 +171,8 @@ package struct StoredPostgresLog {
         remove()
     }
 
-    /// If the log has writes newer than the snapshot, applies them to a duplicate of the database's volume, and sets that
-    /// duplicate aside.
+    /// Preserves the logged writes that are newer than the snapshot, if there are any. The writes are applied to a duplicate of
+    /// the database's volume, which is then kept under another name.
     func setAsideLaterWrites(snapshotDirectory directory: String, sourceHost source: String) throws {
         defer { remove() }
         guard FileStatus(stateFile) != nil, let original = try SnapshotPostgresCluster(in: directory),

@@ -1,7 +1,8 @@
-// Finds the ends of HTTP/1 responses, which are forwarded as they arrive.
+// Finds where each HTTP/1 response ends, while its bytes are forwarded as they arrive.
 //
-// Clients accept many heads that llhttp refuses, such as those with a space before a colon. This reader therefore looks only at
-// the status and at the headers that decide the framing, and refuses a response only if clients could disagree on its end.
+// Clients accept many response headers that the llhttp parser rejects, such as a header with a space before its colon. This
+// reader therefore parses only the status and the headers that determine the body's length. The reader rejects a response only if
+// clients could disagree on where the response ends.
 
 import Primitives
 

@@ -80,7 +80,8 @@ extension StateReplica {
         case RecordType.delta:
             do {
                 let delta = try Delta(encoded: payload)
-                // The delta's time was accepted once, and stays valid even if the clock has been set back since.
+                // Restore the delta's timestamp, which was accepted before the delta was logged. The timestamp stays valid even
+                // if the clock has since been set back.
                 store.clock.restoreTimestamp(delta.time)
                 server.apply(try store.joinDelta(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
@@ -114,7 +115,8 @@ extension StateReplica {
         keptDepartures = store.removed
         guard persistEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
-        // Request the sync, but leave the flush to `endTurn`, so that the disk jobs already queued are emitted first.
+        // Request a sync of the log, but don't flush here. `endTurn` flushes later, so that the disk jobs that are already queued
+        // are emitted first.
         log.requestSync()
     }
 

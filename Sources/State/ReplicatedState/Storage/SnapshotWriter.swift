@@ -18,8 +18,8 @@ struct SnapshotWriter {
     private var unsyncedBytes = 0
     private var flight: [DiskOperation] = []
     private var flightBytes = 0
-    /// The last log record at the time of the final chunk, or nil before that chunk. The snapshot may include changes up to this
-    /// record, so it is completed only once the record is durable.
+    /// The number of the log's last record when the snapshot's final chunk was added; nil until then. The snapshot may include
+    /// changes up to that record, so the snapshot is completed only once that record is durable.
     private(set) var barrier: UInt64?
     private var isLast = false
 
@@ -42,9 +42,9 @@ struct SnapshotWriter {
 
     mutating func endChunks(lastRecord last: UInt64) { barrier = last }
 
-    /// Returns the operations of the next disk job, or nil if none can start.
+    /// Starts the next disk job for the snapshot and returns its operations, or returns nil if no job can start yet.
     ///
-    /// - Parameter durable: the log's last durable record, or nil if the log has no open segment.
+    /// - Parameter durable: the number of the log's last durable record, or nil if the log has no open segment file.
     mutating func nextJob(lastDurableRecord durable: UInt64?) -> [DiskOperation]? {
         guard flight.isEmpty else { return nil }
         let file = StateFileName.unfinishedSnapshot.name

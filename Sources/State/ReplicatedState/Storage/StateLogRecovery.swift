@@ -341,7 +341,8 @@ extension StateLogRecovery {
             }
             return finishRecovery()
         }
-        // Also rewrite the frames of the last read in place. Passing the reader no new input returns their raw bytes.
+        // The frames from the most recent read must be rewritten in place too. Appending no bytes to the reader returns the raw
+        // bytes of those frames.
         var reader = reader
         let taken = reader.appendReadBytes([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
@@ -396,7 +397,7 @@ extension StateLogRecovery {
     private mutating func handleDamage(_ damage: StateFileDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
-        // Keep the current segment if it may have records before the damage.
+        // Keep the current segment file if it may contain records that precede the damage.
         let isPartlyKept = index < entries.count && (entries[index].segment?.first ?? .max) <= found.next
         let lost = index < entries.count ? entries[(index + (isPartlyKept ? 1 : 0))...].map(\.file) : []
         damagedFiles += lost
@@ -407,7 +408,8 @@ extension StateLogRecovery {
 
     private mutating func finishRecovery() -> NextAction {
         found.segments = entries.compactMap(\.segment)
-        // Rename segments with unreadable headers too. A newer snapshot or segment supersedes them, so they aren't needed.
+        // Segments with unreadable headers are also renamed as damaged. Those segments aren't needed, because a newer snapshot or
+        // segment supersedes them.
         damagedFiles += entries.filter { $0.segment == nil }.map(\.file)
         let renames = damagedFiles.map {
             DiskOperation.rename(from: $0, to: StateFileName.damaged($0).name)

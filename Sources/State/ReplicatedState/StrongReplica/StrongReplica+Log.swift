@@ -61,7 +61,8 @@ extension StrongReplica {
     /// Applies the log entries that the keyspace doesn't have yet.
     private mutating func applyEntries(through index: UInt64, at now: Now) {
         for entry in core?.entries(after: appliedIndex) ?? [] where appliedIndex < index {
-            // Advance `appliedIndex` first, because clients that are served during `apply` see this entry.
+            // Advance `appliedIndex` before calling `apply`, because clients that are served during that call already see this
+            // entry's changes.
             appliedIndex += 1
             apply(entry, appliedIndex, at: now)
         }
@@ -114,7 +115,7 @@ extension StrongReplica {
                 ? "the disk is full, writes are refused until there is space"
                 : "disk space is available again"
             effects.append(.log(isFull ? .error : .notice, text))
-            // Transfer the leadership, because another replica may have disk space.
+            // If the disk is full, hand the Raft leadership to another replica, which may have free space.
             if isFull { core?.transferLeadership(at: now.monotonic) }
         case .crash(let why): effects.append(.failed(why))
         }

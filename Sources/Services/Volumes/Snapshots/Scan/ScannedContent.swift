@@ -16,7 +16,8 @@ final class ScannedContent {
 
     /// Makes the second file a clone of the first one.
     private let makeClone: (Int32, Int32) -> Bool
-    /// The clones of files taken during the pause. They are unlinked, so that a crash leaves none behind.
+    /// The file clones (reflinks) made while the programs were paused, by node ID. The clones are unlinked, so that a crash
+    /// leaves none behind.
     private var clones: [UInt64: (file: SnapshotFile, size: Int)] = [:]
 
     init(of index: PagedIndex, makeClone: @escaping (Int32, Int32) -> Bool) {

@@ -25,7 +25,8 @@ struct ObservedIncrementSum: Hashable, Sendable {
 }
 
 struct SumIncrement: Hashable, Sendable {
-    /// The counter of the origin's change that began the sum to which this increment belongs.
+    /// Identifies the running sum that this increment belongs to: the number of the change with which the originating replica
+    /// began the sum.
     var start: UInt64
     /// The dot (id) of the written value that the increment adds to; nil if there is no such value.
     var base: Dot?
@@ -66,7 +67,7 @@ struct CRDTOperation: Hashable, Sendable {
 
     /// The key that the operation changes; empty for `deleteAll`, `seal` and `begin`.
     var key: ByteString
-    /// Whether the origin treated the key as new, which voids any earlier expiry that it had seen.
+    /// Whether the originating replica treated the key as new. If so, any earlier expiry that it had seen for the key is cancelled.
     var isFresh = false
     var action: Action
 }

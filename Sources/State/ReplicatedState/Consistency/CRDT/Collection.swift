@@ -70,8 +70,8 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
 
     var names: [ByteString] { cells.keys.sorted() }
 
-    /// Returns the current state of every cell's increment sums. An operation that removes the collection carries these states,
-    /// so that other replicas keep concurrent increments.
+    /// Returns the current value of each running sum of increments in the cells. An operation that removes the collection carries
+    /// these values, so that other replicas keep the increments that were concurrent with the removal.
     func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
         var resets: [ObservedIncrementSum] = []
         for (_, cell) in cells {

@@ -14,16 +14,16 @@ enum GossipMessage: Hashable, Sendable {
     /// Reports the counters up to which the sender has received these replicas' changes, and its progress in receiving a delta
     /// that arrives in pieces.
     case acknowledgement(VersionVector, DeltaFragmentProgress?)
-    /// The sender's log no longer holds changes of this origin replica that the recipient needs.
+    /// The recipient needs changes made by the given replica, but the sender's log no longer holds those changes.
     case truncated(ReplicaID)
     /// Asks how the receiver's state differs from the sender's in these key ranges.
     case rangesAsked(session: UInt64, round: UInt64, [RangeHashQuery])
     case rangesAnswered(session: UInt64, round: UInt64, [RangeHashReply])
-    /// Requests the stream of the selected key ranges of the receiver's state, starting at this offset.
+    /// Asks the receiver to stream its state for the selected key ranges, starting at `offset` in the stream.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StateTransferChunk)
-    /// The sender rejects the receiver's digests under this replica id. If `isPermanent`, the rejection also applies to that
-    /// replica's later epochs.
+    /// The sender rejects the digests (state summaries) that the receiver sends under the given replica id. If `isPermanent`, the
+    /// sender also rejects that replica's later epochs.
     case refused(ReplicaID, isPermanent: Bool)
 
     /// A summary of the sender: its identity, and the changes that it has seen.
@@ -35,11 +35,12 @@ enum GossipMessage: Hashable, Sendable {
         var wantsAnswer: Bool
         /// The sequence number among the sender's digests.
         var number: UInt64
-        /// The sender's `ReplicatedStore.birth` and `ReplicatedStore.lastSeal` timestamps.
+        /// `birth` is the time of the sender's first change. `lastSeal` is the time of the latest seal (a replica's final change)
+        /// that the sender has seen. See `ReplicatedStore.birth` and `ReplicatedStore.lastSeal`.
         var birth: HybridTimestamp
         var lastSeal: HybridTimestamp
-        /// The replicas from which the sender accepts no more changes, and the seals (final changes) that it knows. Both lists
-        /// are sorted by replica.
+        /// `closed` lists the replicas from which the sender accepts no more changes. `seals` lists the replicas' final changes
+        /// that the sender knows of. Both lists are sorted by replica.
         var closed: [DepartedReplica]
         var seals: [ReplicaSeal]
     }

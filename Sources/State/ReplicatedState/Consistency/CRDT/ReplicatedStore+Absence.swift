@@ -1,16 +1,16 @@
-// Absent replicas: which data is retained for them, and how long they are waited for.
+// Absent replicas: which data the other replicas retain for them, and how long the others wait for them.
 //
 // Theory of operation
 //
-//   A replica that shuts down cleanly announces its last change (a farewell), and makes no more. A replica that has all of those
-//   changes stops waiting for it, after a grace period for a restart. The absent replica has then left, like a former epoch: it
-//   is sealed and retired (ReplicatedStore+Seal.swift), and nothing has to be retained for it. Its latest id is remembered, so
-//   that the others recognize it when it returns in its next epoch, with all its data.
+//   Clean shutdown: the replica announces its last change (a farewell), and makes no more changes. A peer that has all of the
+//   replica's changes stops waiting for it, after a grace period for a restart. The absent replica then counts as having left,
+//   like a former epoch. That replica is sealed and retired (see ReplicatedStore+Seal.swift), and peers retain no data for it.
+//   Peers remember its latest id, so that they recognize the replica when it returns in its next epoch with all its data.
 //
-//   A replica that has vanished may have changes that no other has, and may return with them in the same epoch. So the others
-//   keep waiting for it. But they retain only a limited amount of changes just for it; beyond that it needs a state transfer. And
-//   a fully removed (hollow) sum is dropped once all present replicas know of it, if its owner is among them, because no other
-//   replica adds to it.
+//   Disappearance: a replica that has vanished may have changes that no peer has, and may return with them in the same epoch. So
+//   peers keep waiting for that replica, but limit the changes that they retain just for it. Beyond that limit, the replica needs
+//   a state transfer. A fully removed (hollow) sum of increments is dropped once all present replicas know of it, provided that
+//   the sum's owner is present. That is safe because no replica but the owner adds to a sum.
 
 import Primitives
 
@@ -53,11 +53,12 @@ extension ReplicatedStore {
 
     // MARK: Clean shutdowns
 
-    /// Writes a final change before shutdown. The change depends on everything that this replica has seen. Other replicas wait
-    /// for this replica until they have applied the change. As a result, they can't seal another replica while they lack changes
-    /// that only this replica holds.
+    /// Writes a last change before shutdown, which causally depends on every change that this replica has seen. Other replicas
+    /// keep waiting for this replica until they have applied that change. So they can't seal a third replica (declare its final
+    /// change) while they lack changes that only this replica holds.
     ///
-    /// - Returns: the delta for the other replicas and the durable log; nil if the previous change already depends on everything.
+    /// - Returns: the delta for the other replicas and the durable log; nil if this replica's previous change already depends on
+    ///   every change seen.
     mutating func writeFinalChange(at now: Now) -> Delta? {
         advancedReplicas.isEmpty ? nil : writeNoOp(at: now)
     }
@@ -132,7 +133,8 @@ extension ReplicatedStore {
         }
         switch standings[index] {
         case .left, .sealed: return true
-        // A replica that was retired before the horizon (the cutoff for forgotten replicas) would be rejected anyway.
+        // `horizon` is the cutoff time for forgotten replicas. A replica that was retired before that time would be rejected
+        // anyway if it returned.
         case .retired(let time): return time > horizon
         case .live, .free: return false
         }
@@ -150,6 +152,6 @@ extension Limits {
     static let replicaReturnDuration = MonotonicTime.Duration.seconds(10)
     /// The maximum memory for logged changes that only absent replicas lack.
     static let absentLogBytesMaximum = 4 << 20
-    /// How many bytes the log of a replica without peers grows by before unneeded changes are garbage-collected.
+    /// A replica without peers garbage-collects unneeded changes each time that its log has grown by this many bytes.
     static let loneLogBytes = 1 << 20
 }

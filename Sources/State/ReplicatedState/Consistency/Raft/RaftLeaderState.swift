@@ -22,7 +22,8 @@ struct RaftFollowerProgress: Sendable {
     var inFlightBytes = 0
     /// Whether a probe or snapshot chunk is in flight.
     var isAwaitingReply = false
-    /// The size of the entries in the outstanding probe, reduced at each heartbeat by the bytes that the link should have carried.
+    /// An estimate of the bytes of entries that the unanswered probe still has in transit. Each heartbeat subtracts the bytes
+    /// that the connection should have carried in one interval.
     var probeBytes = 0
     /// The number of heartbeat intervals without progress while entries are in flight.
     var idleHeartbeats = 0
@@ -72,18 +73,19 @@ struct RaftLeaderState: Sendable {
         var context: UInt64
         /// The read index; nil until the leader has chosen it.
         var index: UInt64?
-        /// The round of heartbeats that confirms the read.
+        /// The number of the heartbeat round whose acknowledgements confirm this read.
         var round: UInt64 = 0
     }
 
     /// The index of this leader's first entry. Once that entry is committed, the leader's commit index is up to date.
     let first: UInt64
-    /// The client sessions as they will be once the whole log is committed, without the answers.
+    /// The state that the client sessions will have once all log entries are committed. The replies to the clients' requests
+    /// aren't included.
     var sessions: RaftClientSessions
     var heartbeatAt: MonotonicTime
     /// When to notify the followers of the latest commit index, unless new entries carry it sooner.
     var commitNoticeAt: MonotonicTime?
-    /// The time until which the newest entries are withheld from followers that the quorum doesn't need.
+    /// Until this time, the leader doesn't send the newest entries to followers that aren't needed for a quorum.
     var deferredUntil: MonotonicTime?
     /// The other members' replication progress, sorted by ID.
     var peers: [RaftFollowerProgress] = []

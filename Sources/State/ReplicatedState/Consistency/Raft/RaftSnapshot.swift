@@ -76,7 +76,8 @@ package enum RaftDiskRecord: Hashable, Sendable {
     /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
     case hardState(RaftHardState)
-    /// Starts an empty log after this position. Written when a new group forms, or when a witness records a later position.
+    /// Starts an empty log after the given position. Written when a new Raft group forms, or when a witness (a voter without
+    /// data) records a later position.
     case begin(RaftLogPosition, RaftMembership)
 
     var type: UInt8 {

@@ -4,7 +4,7 @@ import Primitives
 
 package struct ClientsWaitingForScript {
     fileprivate let clients: [ClientID: StateClient]
-    /// The client that is running the script, whose output is in the keyspace's reply buffer.
+    /// The client that is running the script. This client's output is in the keyspace's reply buffer.
     fileprivate let current: ClientID
 
     package static let refusal = "BUSY a script is running and will finish within seconds: retry the request"
