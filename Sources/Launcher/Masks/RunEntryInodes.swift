@@ -22,8 +22,8 @@ package struct RunEntryInodes: Equatable, Sendable {
         case withdraw
     }
 
-    /// Returns the action that synchronizes the two sides. If both have changed, the host's entry wins, but a deletion never wins
-    /// over a new entry.
+    /// Returns the action that synchronizes the entry between the host's /run and the workload's view. If both sides have
+    /// changed, the host's entry wins, but a deletion never wins over a new entry.
     ///
     /// - Parameter last: the inode numbers after the previous action.
     package func syncAction(since last: RunEntryInodes) -> SyncAction {
@@ -34,13 +34,13 @@ package struct RunEntryInodes: Equatable, Sendable {
     }
 }
 
-/// The timestamps that show whether a host file was written after the workload deleted or replaced it in its view of /run.
-/// Without the view, that write would have gone to a new file, so the host's file must be preserved.
+/// Timestamps for a host file that the workload has deleted or replaced in its own view of /run. They show whether the host's
+/// file was written afterwards. If so, the file must be preserved: in a shared /run, that write would have gone to a new file.
 package struct RunDeletionTimes {
     /// The file's mtime and ctime.
     package var modified: FileTime
     package var changed: FileTime
-    /// The mtime of the workload's view of /run, which is no earlier than the deletion.
+    /// The mtime of the directory that is the workload's view of /run. The deletion happened at or before this time.
     package var viewModified: FileTime
     /// The file's mtime after the workload's last known write.
     package var ownWrite: FileTime?
@@ -61,7 +61,8 @@ package struct RunDeletionTimes {
     package var isFollowedByWrite: Bool {
         // A write sets both timestamps, so an mtime later than the ctime must come from utimensat(2).
         guard modified != ownWrite, modified <= changed else { return false }
-        // The deletion updated only the ctime. So equal timestamps mean a later write, or one in the same clock tick.
+        // The deletion updated only the file's ctime, whereas a write updates both timestamps. So an mtime equal to the ctime
+        // means that a write followed the deletion, or happened in the same clock tick.
         return modified > viewModified || modified == changed && (knowsOwnWrites || ownWrite == nil)
     }
 }

@@ -40,7 +40,7 @@ struct Invitation {
                 "a join token is valid for ten minutes at most, not for \(ttl)",
                 fix: "omit --ttl, or invite containers with --guests")
         }
-        // Start the runner before contacting the node, because a runner's first start stops the login session's node.
+        // Start the runner before contacting the node. When a runner first starts, it stops the node that belongs to the login session.
         if !patterns.isEmpty { _ = try? RunnerClient.connectOrStart(directories) }
         let paths = directories.paths
         let listening = try ListeningPort(paths, desired: port)

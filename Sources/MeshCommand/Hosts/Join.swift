@@ -50,7 +50,7 @@ struct Join: Command {
 
     @Option(help: "File with guest tokens, one on each line.", completion: .file()) var file: String?
 
-    /// The workload that mesh-launch is starting, so that guest tokens for other workloads are skipped.
+    /// The workload that mesh-launch is starting. If set, guest tokens for other workloads are skipped.
     @Option(help: .private) var workload: String?
 
     @OptionGroup var options: ReportOptions
@@ -233,8 +233,8 @@ struct Join: Command {
         }
     }
 
-    /// Waits for this host's operator and policy keys to be certified, and returns whether they were. The node asks a host with a
-    /// root to sign them, which a host on an earlier release doesn't do.
+    /// Waits for this host's operator and policy keys to be certified, and returns whether they were. The node asks a host that
+    /// holds a root key to sign the keys. A host on an earlier release doesn't sign them.
     private static func waitForKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {

@@ -58,7 +58,8 @@ final class RunPreparation: ProjectSource {
                 fix: "use one of: \(names.joined(separator: ", "))",
                 exitCode: ExecSession.ownFailure)
         }
-        // Throw if the file defines the service but mesh can't run it, so that the name doesn't resolve to another project's workload.
+        // Throw if the file defines the service but mesh can't run it. Otherwise the service's name could resolve to another
+        // project's workload.
         if try CurrentProjectNames(given.paths)?.qualifiedWorkloadName(for: service) != nil {
             try project.files.compose?.validate()
         }
@@ -111,7 +112,7 @@ final class RunPreparation: ProjectSource {
 
     private func intentFromFile(_ project: RequestedProject) throws -> RunIntent {
         var files: AppliedFiles = project.files
-        // Resolve the image digest and the mount roles if the run may go to another host, which needs them.
+        // Resolve the image's digest and each mount's role if the run may take place on another host, because that host needs both.
         if let name = files.service(called: service)?.spec.workload,
             project.received != nil || DomainHosts.connectIfRunning(paths) != nil
                 || StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec != nil

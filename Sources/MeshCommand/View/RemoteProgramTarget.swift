@@ -14,7 +14,7 @@ struct RemoteProgramTarget {
     let workload: String
     /// The instance's name, in the form that `mesh exec` accepts on that host.
     let instance: String
-    /// Whether the host reports when the program reads its input, which an `PeekedStandardInput` requires.
+    /// Whether the remote host reports when the program reads its standard input. `PeekedStandardInput` requires these reports.
     var reportsReads: Bool = false
 }
 
@@ -35,8 +35,8 @@ extension RemoteProgramTarget {
                 fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
         }
         guard let workload = meant.first else {
-            // No managed workload matches, so query the other hosts: the instance may have been started manually, or be named by
-            // its id.
+            // No managed workload has this name, so query the other hosts. The instance may have been started manually, or `name`
+            // may be an instance id.
             view.chooseHostsToQuery(for: [])
             let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
@@ -71,8 +71,9 @@ extension RemoteProgramTarget {
         )
     }
 
-    /// Returns whether another host runs the newest version of each local instance. A replaced instance keeps running briefly
-    /// after `mesh up` returns, and a command such as a migration must not run in it.
+    /// Returns whether each local instance has been replaced by an instance of the newest version on another host. A replaced
+    /// instance keeps running briefly after `mesh up` returns, and a command such as a migration must not run in the replaced
+    /// instance.
     private static func isSupersededOnOtherHost(_ local: [Instance], name: String, _ paths: MeshPaths) -> Bool
     {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
@@ -110,7 +111,8 @@ extension RemoteProgramTarget {
         }
     }
 
-    /// Prints the view's warning, and throws if `--host` names another host. The command must not fall back on this host in that case.
+    /// Prints the query session's warning. Throws if `--host` names another host, because the command must not then fall back to
+    /// this host.
     private static func rejectLocalFallback(_ view: DomainQuerySession, name: String)
         throws(CommandError)
     {

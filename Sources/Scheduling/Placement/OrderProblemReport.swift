@@ -1,5 +1,5 @@
-// A report that a deployment order is no longer in effect, at least on some hosts, although no operator has withdrawn it. The
-// host that knows the cause includes it in its status until the workload's next change.
+// A report that a deployment order is no longer in effect on some or all hosts, although no operator has withdrawn the order. The
+// host that knows the cause includes the report in its host status until the workload is next changed.
 
 import Identity
 import Primitives
@@ -11,18 +11,20 @@ package struct OrderProblemReport: Hashable, Sendable {
         case ended(String)
         /// An instance was unhealthy, so the workload was rolled back. The text is the last output of its health check.
         case unhealthy(String)
-        /// The order was issued on this host while another host also changed the workload.
+        /// The deployment order was issued on this host, but a concurrent change from the named host has overridden it.
         case overridden(by: String)
-        /// The order is still in effect, but this host couldn't check for a newer image.
+        /// The deployment order is still in effect, but this host couldn't check for a newer image. The text is the reason.
         case notUpdated(String)
-        /// The host that signed the order has been removed. Only the hosts that had the order by then follow it.
+        /// The host that signed the deployment order has been removed from the domain. Only hosts that had received the order
+        /// before the removal follow it.
         case orphaned
-        /// The host that signed the order was removed, and the order that the other hosts had is in effect again.
+        /// The host that signed the deployment order was removed from the domain. The workload has reverted to the order that the
+        /// other hosts had.
         case undone
     }
 
     package var workload: WorkloadName
-    /// The spec version of the affected order.
+    /// The version of the workload's spec in the deployment order that this report is about.
     package var version: UInt64
     package var cause: Cause
 
@@ -32,7 +34,7 @@ package struct OrderProblemReport: Hashable, Sendable {
         self.cause = cause
     }
 
-    /// Whether another order has replaced the affected one.
+    /// Whether the deployment order that this report is about has been replaced by another.
     package var wasOrderReplaced: Bool {
         switch cause {
         case .notUpdated, .orphaned: false
@@ -55,7 +57,7 @@ extension OrderProblemReport {
         return .array([Slot(workload).item, .unsigned(version), .unsigned(kind), .text(text)])
     }
 
-    /// Decodes a setback. Returns nil if this release can't read it.
+    /// Decodes a report. Returns nil if this release can't read it.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item), let text = fields[3]?.asText else { return nil }
         let causes: [Cause] = [

@@ -121,7 +121,8 @@ package final class Runner {
         }
     }
 
-    /// If no reconcile pass is needed, sends the heartbeat if it is due and returns true. Otherwise does nothing and returns false.
+    /// Handles a wakeup that needs no reconcile pass, by sending the heartbeat if it is due. Returns false, and does nothing, if
+    /// a reconcile pass is needed.
     private func handleHeartbeatOnlyWakeup(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
         guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
         monitor.alerts.detectSuspension(at: now)
@@ -191,7 +192,8 @@ package final class Runner {
         return until <= now
     }
 
-    /// Returns the earliest timer, excluding the domain placer's timers, which heartbeats postpone.
+    /// Returns the time of the earliest timer. The timers of the domain's placer (scheduler) are excluded, because heartbeats
+    /// postpone them.
     private func nextDeadline(at now: MonotonicTime) -> MonotonicTime? {
         let times = [
             supervisor.nextDeadline, programStops.nextKillDeadline, own.nextDeadline,

@@ -8,7 +8,8 @@ import Workloads
 
 /// A process that the runner starts.
 package enum RunnerChildProcess {
-    /// The launcher of an instance. It writes its `LauncherProcessRecord` to `record` before the runner's lock is released.
+    /// The launcher of an instance. The child process writes its `LauncherProcessRecord` to the path `record` before the runner's
+    /// lock is released.
     case launch(WorkloadSpec, variables: [String], record: String)
     /// A subcommand of `mesh`.
     case command([String], variables: [String], parentDeathSignal: Int32?)

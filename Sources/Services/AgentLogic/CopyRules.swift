@@ -10,7 +10,8 @@ package enum CopyRules {
         case replace
         /// The stored copy has writes that the offered snapshot lacks.
         case setAside
-        /// The offered snapshot comes from a previous home host, or has no lineage to compare.
+        /// The offer is rejected: the snapshot comes from a previous home host, or has no lineage (version history) to compare
+        /// with the copy's.
         case refuse
     }
 
@@ -22,14 +23,15 @@ package enum CopyRules {
         var verdict = Verdict.replace
         for (volume, own) in held.lineages where offer.volumes.contains(volume) {
             guard let offered = offer.lineages[volume] else { return .refuse }
-            // Also replace a copy that descends from the offer. Each offer has a new lineage point, so a copy can be ahead only
-            // if PostgreSQL's log shipping has overtaken the snapshot.
+            // Replace the copy even if it descends from the offered snapshot. Each offer has a new version (lineage point), so
+            // the copy can be ahead only if PostgreSQL's log shipping has overtaken the snapshot.
             if !offered.descends(from: own), !own.descends(from: offered) { verdict = .setAside }
         }
         return verdict
     }
 
-    /// Returns whether a record has the same source host, epoch and lineage points as the stored copy.
+    /// Returns whether `record` describes the same data as the stored copy: the same source host, the same epoch, and the same
+    /// version (lineage point) of each volume.
     package static func isSameVersion(_ record: VolumeRecord, as held: VolumeRecord) -> Bool {
         record.source == held.source && record.epoch == held.epoch
             && record.lineages.count == held.lineages.count
@@ -38,8 +40,8 @@ package enum CopyRules {
             }
     }
 
-    /// Returns the lineages of a copy after it has received a snapshot: the later of the two for each volume, because log
-    /// shipping continues during a transfer.
+    /// Returns a copy's lineages (version histories) after it has received a snapshot. Each volume gets the offered or the stored
+    /// lineage, whichever is later. The stored one can be later because log shipping continues during a transfer.
     package static func mergedLineages(
         after offer: [String: VolumeLineage], over held: [String: VolumeLineage]
     )
@@ -47,7 +49,8 @@ package enum CopyRules {
     {
         Dictionary(
             uniqueKeysWithValues: offer.map { volume, offered in
-                // Compare the points directly, because after a long transfer the offer's point is no longer in the lineage's history.
+                // Compare the two versions (points) directly. After a long transfer, the offered version is no longer in the
+                // stored lineage's history.
                 guard let own = held[volume], own.id == offered.id,
                     offered.point.isOlder(than: own.point)
                 else { return (volume, offered) }
@@ -55,17 +58,19 @@ package enum CopyRules {
             })
     }
 
-    /// Returns whether local data may be deleted, because another host has a descendant of each volume.
+    /// Returns whether local data may be deleted. Deletion is allowed if another host has a descendant (the same or a later
+    /// version) of each volume.
     ///
-    /// - Parameter others: the lineages as that host reported them over a link. A host status never justifies a deletion.
+    /// - Parameter others: that host's lineages, as it reported them over a direct connection. A published host status never
+    ///   justifies a deletion.
     package static func mayDelete(_ own: [String: VolumeLineage], givenRemote others: [String: VolumeLineage])
         -> Bool
     {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
 
-    /// Returns whether `older`, a copy of a previous set of volumes, is redundant. That is the case if each of its volumes is in
-    /// `offer`, in a newer copy, or in no group.
+    /// Returns whether `older`, a copy of a previous set of volumes, is redundant. The copy is redundant if each of its volumes
+    /// is in `offer`, is in a newer copy, or belongs to none of `groups`.
     package static func isSuperseded(
         _ older: VolumeRecord, by offer: VolumeRecord, localCopies copies: [VolumeRecord],
         _ groups: [VolumeGroup]
@@ -78,8 +83,8 @@ package enum CopyRules {
         }
     }
 
-    /// Returns the volumes of a copy that no service mounts any more, and that have no other copy on this host. Their copy is
-    /// retained for as long as their home host has them, as it does after `mesh down`.
+    /// Returns the volumes in `copy` that no service mounts any more, and that have no other copy on this host. The copy of such
+    /// a volume is retained for as long as the home host still has the volume, for example after `mesh down`.
     package static func unmountedVolumes(
         of copy: VolumeRecord, localCopies copies: [VolumeRecord], _ view: DomainVolumeView
     )
@@ -92,8 +97,8 @@ package enum CopyRules {
         }
     }
 
-    /// Returns whether a superseded copy may be deleted. Volumes that have left their group must also have a descendant, in
-    /// another copy or on the home host.
+    /// Returns whether a superseded copy may be deleted. Each volume that is still in the group needs a descendant (the same or a
+    /// later version) in `offered`. Each volume that has left the group needs a descendant in another copy or on the home host.
     ///
     /// - Parameters:
     ///   - offered: the lineages of the group's current volumes.

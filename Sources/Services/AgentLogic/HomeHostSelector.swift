@@ -14,7 +14,7 @@ package struct HomeHostSelector {
     package enum Refusal: Error {
         /// The host runs a local workload with the same name.
         case runsAlone(on: String)
-        /// A mount is fixed to this host, but the volumes are on another.
+        /// The workload has a mount that must stay on the named host, but its volumes are on another host.
         case fixedMount(on: String)
         case severalHomes([(volume: String, host: String)])
         /// Too few hosts respond. `holder` is an unresponsive host that may have started the service from its copy.
@@ -41,8 +41,8 @@ package struct HomeHostSelector {
     {
         if former == nil { try requireNoOtherInstance(of: spec) }
         if homes.decided[spec.workload] == nil {
-            // Record the previous home host. In a dry run, the domain's current orders don't yet include a local order that is
-            // about to be shared.
+            // Record the previous home host explicitly. In a dry run, the domain's deployment orders don't yet include a local
+            // order that is about to be transferred to the domain.
             if let former { homes.recordHome(former.volumes, on: former.placement.home) }
             let group: HomeGroup = homes.homeGroup(of: spec)
             let home: String = try chooseCommonHome(of: group, former: former, homes)
@@ -63,7 +63,7 @@ package struct HomeHostSelector {
         if former == nil { homes.chosen[home, default: 0] += 1 }
     }
 
-    /// Assigns home hosts for a rollback: each earlier version gets the host that has its data.
+    /// Assigns home hosts for a rollback. Each spec that is rolled back to gets the host that has the workload's data.
     package func assignHomesForRollback(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
         throws(Refusal)
         -> [WorkloadSpec]
@@ -83,8 +83,8 @@ package struct HomeHostSelector {
         return specs
     }
 
-    /// Throws if a new workload might already run elsewhere. After `mesh rm`, no order shows whether a partitioned host has
-    /// started the workload from a copy.
+    /// Throws if a new workload might already be running on another host. A partitioned host may have started the workload from a
+    /// copy of its volumes, and after `mesh rm` no deployment order shows whether it did.
     private func requireNoOtherInstance(of spec: WorkloadSpec) throws(Refusal) {
         let all: [HostStatusAndLiveness] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
@@ -140,8 +140,8 @@ package struct HomeHostSelector {
             }
             if host == fixed || firstSuitableHost(in: [host], for: group) != nil { return host }
             if let split { throw .split(split) }
-            // Don't choose another host. The directory of a new bind mount ties the volume to `host`, even before that host
-            // reports any data.
+            // Fail instead of choosing another host. A new bind mount's directory is on `host`, which ties the volume to that
+            // host even before the host reports any data.
             if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
             return try chooseHost(for: group, previousHome: host)
         }
@@ -150,8 +150,8 @@ package struct HomeHostSelector {
             host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
         }.map(\.hostStatus.host)
         let before: String = former?.placement.home ?? ""
-        // Without volumes, prefer the host of the first instance, even a stopped one, because its changes to the image's files
-        // are the only data.
+        // For a workload without volumes, prefer the host of its first instance, even if that instance is stopped. The instance's
+        // changes to the image's files are the workload's only data.
         let first: [String] = view.hosts.filter { host in
             host.isAlive && group.volumes.isEmpty
                 && host.hostStatus.details.instances?.contains {
@@ -194,7 +194,7 @@ package struct HomeHostSelector {
     {
         guard !group.volumes.isEmpty else { return nil }
         let copies: [RankedVolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
-        // Assume that a previous home host that is no longer known still has the data.
+        // If the previous home host is no longer among the known hosts, assume that it still has the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
         else { return former }

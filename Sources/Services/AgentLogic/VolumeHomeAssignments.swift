@@ -13,7 +13,7 @@ package struct VolumeHomeAssignments {
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
 
-    /// For each workload that can share its project's snapshots, the group of workloads that would share them.
+    /// Maps each workload that can be included in a joint snapshot of its project to all workloads that the snapshot would cover.
     private var projects: [WorkloadName: HomeGroup] = [:]
     /// The home host of each workload whose group has been placed.
     var decided: [WorkloadName: String] = [:]
@@ -29,7 +29,7 @@ package struct VolumeHomeAssignments {
         updateAppliedSpecs(applied)
     }
 
-    /// Replaces the applied specs with updated versions, which have the same volumes.
+    /// Replaces the specs that are about to be deployed with updated versions. Each updated spec has the same volumes as before.
     package mutating func updateAppliedSpecs(_ specs: [WorkloadSpec]) {
         for spec in specs where spec.needsHome {
             applied[spec.workload] = spec
@@ -52,8 +52,8 @@ package struct VolumeHomeAssignments {
         }
         for index in specs.indices {
             specs[index].placement.home = ""
-            // Give a backup without a password the key ID of its destination. The grouping needs the ID now, and the deployment
-            // plan assigns it only later.
+            // A backup without a password has no key ID yet, so use the ID that is already known for its destination. Grouping
+            // the services needs the ID now, but the deployment plan assigns it only later.
             guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
@@ -70,7 +70,7 @@ package struct VolumeHomeAssignments {
     package func projectHome(of name: WorkloadName, _ view: DomainVolumeView) -> String? {
         guard let project = projects[name] else { return nil }
         var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
-        // Fall back to existing data, which may have outlived its orders.
+        // No volume has a known home host, so look for hosts that store the data. The data may have outlived its deployment orders.
         if known.isEmpty {
             known = project.volumes.compactMap { view.copies(of: [$0], home: "").all.first?.host }
         }
@@ -91,8 +91,8 @@ package struct VolumeHomeAssignments {
         return known.first.map { known.reduce($0) { $0.intersection($1) } }
     }
 
-    /// Returns the workload together with all applied workloads that share volumes with it. The two sides of an existing
-    /// `VolumeHomeConflict` stay separate groups.
+    /// Returns the workload together with all workloads being deployed that share volumes with it. Workloads that already have
+    /// different home hosts for a shared volume (a `VolumeHomeConflict`) stay in separate groups.
     package func homeGroup(of spec: WorkloadSpec) -> HomeGroup {
         var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
         var rest: [WorkloadSpec] = [spec]

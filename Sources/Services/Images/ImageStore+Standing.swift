@@ -1,5 +1,5 @@
-// Keeps an image name consistent across the domain: every manager uses the digest in the current orders, unless a user has
-// pulled, imported or built another image on this host while that digest was deployed.
+// Keeps an image name consistent across the domain. Every manager resolves the name to the digest in the current deployment
+// orders. The exception is a host on which a user has pulled, imported or built another image while that digest was deployed.
 
 import Glibc
 import HostClient
@@ -14,9 +14,9 @@ extension ImageStore {
     /// Returns the path of a file that lists, one per line, the deployed digests that the local image `name` is meant to replace.
     func replacedDigestsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".replaces" }
 
-    /// Records which deployed digests a newly stored image is meant to replace.
+    /// Records the digests of deployed images that the newly stored image `name` is meant to replace.
     ///
-    /// - Parameter isChosen: whether a user pulled, imported or built the image, as opposed to it being fetched for an order.
+    /// - Parameter isChosen: true if a user pulled, imported or built the image; false if it was fetched for a deployment order.
     func recordReplacedDigests(of name: ImageName, isChosenByUser isChosen: Bool) throws(CommandError) {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
@@ -27,15 +27,17 @@ extension ImageStore {
         try KeyFiles.replace(path, Array(text.utf8))
     }
 
-    /// Returns the digest with which the domain runs a workload's image, if this host should switch to it. Returns nil if there
-    /// is no such order, or if the local image is the same version or is meant to replace the deployed one.
+    /// Returns the digest that the workload's deployment order pins for the image `name`, if this host should switch to that
+    /// image. Returns nil if the domain has no such order, or if the local image is the same version or is meant to replace the
+    /// deployed one.
     package func digestToAdopt(for name: ImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }
         guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
-        // Fall back to comparing times, because earlier releases didn't write this file.
+        // Earlier releases didn't write the file of replaced digests. Without the file, check whether the image arrived after the
+        // deployment order was issued.
         let isMeant: Bool =
             FileBytes.readText(replacedDigestsFile(name))?.split(separator: "\n").contains(digest[...])
             ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
@@ -48,8 +50,8 @@ extension ImageStore {
         try recordReplacedDigests(of: name, isChosenByUser: false)
     }
 
-    /// Returns the digest and the origin that an order should use for this host's image. The deployed digest is retained if
-    /// `image` is only another platform's build of the same version.
+    /// Returns the digest and the origin (multi-platform image info) to put in a deployment order for this host's image. The
+    /// deployed digest is retained if `image` is only another platform's build of the same version.
     package func digestForOrder(
         of image: StoredImage, named name: ImageName, currentSpec standing: WorkloadSpec?
     )
@@ -67,7 +69,8 @@ extension ImageStore {
             )
         }
         guard image.index.isEmpty else { return (image.digest, MultiPlatformImageInfo(of: image)) }
-        // A pulled image may have no known origin, because an earlier release didn't record its platforms.
+        // A pulled image may have no known origin (multi-platform image info), because an earlier release didn't record the
+        // image's platforms.
         return (
             image.digest,
             origin(of: image.digest, named: name)
@@ -83,10 +86,10 @@ extension ImageStore {
             && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
 
-    /// Returns an image's health check. The host that pulled or imported the image has the check in its image record; other hosts
-    /// find it in the orders.
+    /// Returns an image's health check. The host that pulled or imported the image has the check in its `StoredImage`. Other
+    /// hosts find the check in the specs of deployment orders.
     ///
-    /// - Parameter versions: see `StoredOrders.currentAndPreviousSpecs`.
+    /// - Parameter versions: the specs to search; see `StoredOrders.currentAndPreviousSpecs`.
     package func healthCheck(
         ofImage digest: String, named name: ImageName, fallbackSpecs versions: [WorkloadSpec]
     )

@@ -133,8 +133,8 @@ final class PeerSessions: PeerLinkDelegate {
         driver.drainer.recordLoss(of: link.id, reason)
     }
 
-    /// Counts a failed handshake from a peer that knew this sidecar's key but disconnected, or sent an invalid version, payload
-    /// or certificate. Logging is rate-limited, because an unauthenticated peer may have recorded the key.
+    /// Counts a failed handshake. The peer knew this sidecar's key, but then disconnected or sent an invalid version, payload or
+    /// certificate. Logging is rate-limited, because an unauthenticated peer may have recorded the key.
     private func recordHandshakeFailure(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()

@@ -77,7 +77,8 @@ struct WorkloadRoutes {
     /// - Parameters:
     ///   - own: the workload's address, or nil before its first certificate.
     ///   - source: the caller's virtual IP and port.
-    ///   - localSource: the caller's alias in the local half of the range, used for 127.0.0.1 and for all routes with `slirp`.
+    ///   - localSource: the caller's alias in the upper ("local") half of the virtual address range. This is the source for the
+    ///     route to 127.0.0.1, and for all routes with `slirp`.
     ///   - ipv6: returns the IPv6 equivalent of an address, or nil without IPv6.
     init(
         to port: UInt16, own: IPAddress?, from source: Endpoint, or localSource: Endpoint, isVeth: Bool,

@@ -6,7 +6,7 @@ import Workloads
 /// Delays the program's start until the ports of the workloads that it calls are known.
 final class CalleeDiscoveryWait {
     private let driver: Driver
-    /// When the sidecar became ready except for waiting for its callees.
+    /// The time at which the wait for callees began. The sidecar was otherwise ready by then.
     private var waitingSince: NIODeadline?
     private var deadlineTimer: Scheduled<Void>?
 

@@ -55,8 +55,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     // MARK: SocketRelayDelegate conformance
 
     func relay(admits count: Int, from side: SocketRelay.Side) -> Bool {
-        // Don't check the permit once the flow is over, because the core has already revoked it. `owner` authorizes the remaining
-        // data separately.
+        // Don't check the flow's permit (its right to move bytes) once the flow is over, because `SidecarCore` has already
+        // revoked the permit. `owner` authorizes the remaining data separately.
         guard !isOver else { return true }
         if side === relay.caller
             ? permit.authorizeAndCountReceived(count) : permit.authorizeAndCountSent(count)
@@ -72,8 +72,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
         let isCaller: Bool = side === relay.caller
         if isCaller, Socket.wasResetLocally(side.descriptor) {
-            // Keep the relay open if the client has sent all its data, because the close reason that follows may still allow
-            // delivering that data.
+            // The client's socket was reset on this host, and the close reason has yet to arrive. That reason may still allow
+            // delivery, so keep the relay open if the client has sent all its data.
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
@@ -152,8 +152,8 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // Call `cut` before reporting the end. Delivering the remaining data needs the flow's authorization, which `owner`
-        // discards when the flow ends.
+        // Call `cut` before `flowEnded`. `cut` needs the flow's authorization to deliver the remaining data, and `owner` discards
+        // that authorization in `flowEnded`.
         cut(reason)
         owner.flowEnded(self, reason)
     }

@@ -9,9 +9,11 @@ package struct FlowOpenRequest: Hashable, Sendable {
     package var port: ServicePort
     /// The source port of the caller's workload. The callee's workload sees the same port if it is free.
     package var sourcePort: UInt16
-    /// Whether the caller's socket descriptor will be passed to the callee, instead of its bytes.
+    /// Whether the caller's sidecar will pass the connection's socket descriptor to the callee's sidecar, instead of forwarding
+    /// the connection's bytes.
     package var lendsSocket: Bool
-    /// The address of the outside client that the flow carries, if any. The program sees it only if a gateway reports it.
+    /// The address of the outside client whose traffic the flow carries, if any. The callee's program sees this address only if a
+    /// gateway reported it.
     package var client: Endpoint?
 
     package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false, client: Endpoint? = nil) {
@@ -35,7 +37,7 @@ package struct PassedSocketReport: Hashable, Sendable {
     }
 }
 
-/// The ports of a callee that the caller's `calls` lists.
+/// The callee's ports that a caller declares in the `calls` key of its config.
 package enum CalledPorts: Hashable, Sendable {
     case anyPort
     case ports([UInt16])
@@ -55,12 +57,12 @@ package struct PortVerdicts: Hashable, Sendable {
         package var verdict: Verdict
         /// The deciding rule as it appears in records, such as `accepts[0] default/client` or `no rule`.
         package var rule: String
-        /// For an allowed port, whether the program has yet to open it, so that other instances are preferred. For a port that is
-        /// down, whether the instance is being replaced.
+        /// The meaning depends on `verdict`. For `allow`: the program hasn't opened the port yet, so callers prefer other
+        /// instances. For `down`: the instance is being replaced.
         package var isStarting: Bool
         /// The port's HTTP protocol, or nil if its requests aren't inspected.
         package var http: HTTPProtocol?
-        /// Whether the callee applies the rules for outside clients to every flow that names a client.
+        /// Whether the callee applies its rules for outside clients to every flow whose OPEN frame has a client address.
         package var knowsOrigins: Bool = false
         package var balancesByConnection: Bool = false
 
@@ -104,10 +106,11 @@ package enum ControlFrame: Hashable, Sendable {
     /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
     case calls(CalledPorts)
-    /// Like `calls`, as a numbered query for the ports on which the program is listening right now.
+    /// Like `calls`, but asks which ports the callee's program is listening on right now. The number identifies the query.
     case ask(CalledPorts, UInt64)
     indirect case verdicts(PortVerdicts)
-    /// The sender's policy head (epoch and hash). A matching head renews the lease of all flows in the session.
+    /// The sender's policy head: the epoch and hash of its policy. If the head matches the receiver's, the leases (expiring
+    /// permissions) of all flows in the session are renewed.
     case head(PolicyHead)
     /// A policy distribution message: a request, a part of a policy, or a beacon.
     indirect case policy(PolicyMessage)
@@ -118,12 +121,12 @@ package enum ControlFrame: Hashable, Sendable {
     /// The descriptor of the caller's connection accompanies this frame.
     case socket(StreamID)
     case account(StreamID, PassedSocketReport)
-    /// Whether the sender can accept further socket descriptors from callers.
+    /// Tells callers whether the sending sidecar can accept any more passed socket descriptors.
     case borrows(Bool)
     /// Describes the sender's instance, which has its own virtual address.
     indirect case instance(InstanceAddressInfo)
-    /// Announces that the sender keeps delivering a stream after its END frame, even if the session closes. The receiver
-    /// therefore needn't wait for the sender's program to read the data.
+    /// Announces that the sending sidecar keeps delivering a stream's data to its program after the stream's END frame, even if
+    /// the session closes. The other sidecar therefore needn't wait for that program to read the data.
     case finishesStreams
     case goodbye(CloseReason)
     /// A message between two replicas of one workload's state, as StateGossip encodes it.
@@ -264,8 +267,8 @@ extension PassedSocketReport {
 }
 
 extension CalledPorts {
-    /// Encodes the ports as a list, or as null for any port. A query number replaces the null, or follows the ports in a nested
-    /// list, which earlier versions ignore.
+    /// Encodes the ports as a list, or as null for any port. A query number, if given, replaces the null, or is appended to the
+    /// list as a nested list. Earlier versions ignore the number.
     fileprivate func cborItem(queryNumber number: UInt64?) -> CBOR {
         switch self {
         case .anyPort: number.map { .unsigned($0) } ?? .null
@@ -280,8 +283,8 @@ extension CalledPorts {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
-    /// Decodes the ports, ignoring invalid items and those beyond the limit. An unknown format means all ports. That is safe,
-    /// because the reply only tells the calling workload what it may do.
+    /// Decodes the ports, ignoring invalid items and items beyond the limit. An unknown format is read as all ports. That default
+    /// is safe, because the callee's reply only tells the calling workload what it may do.
     fileprivate init(_ item: CBOR) {
         let numbers = item.asArray?.prefix(Limits.statedPortsMaximum).compactMap(\.asUnsigned)
         self = numbers.map { .ports($0.compactMap(UInt16.init(exactly:))) } ?? .anyPort
@@ -299,7 +302,8 @@ extension PolicyHead {
 }
 
 extension PortVerdicts {
-    /// The verdicts as a CBOR array: policy head, decision epoch, ports, load and query number.
+    /// Encodes the verdicts as a CBOR array: `[policy head, decision epoch, ports, load, query number]`. The last two fields are
+    /// optional.
     fileprivate var item: CBOR {
         let load = load.map { [$0.item] } ?? (question == nil ? [] : [.null])
         let question = question.map { [CBOR.unsigned($0)] } ?? []
@@ -329,8 +333,8 @@ extension PortVerdicts.Port {
             .unsigned(UInt64(verdict.rawValue)), .text(rule.truncatedRuleText),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
-        // Put the protocol in a later field if the port is balanced by connection. Earlier releases would balance any HTTP port
-        // by request, so they must not see its protocol.
+        // Earlier releases would balance any HTTP port by request. So if the port is balanced by connection, hide its protocol
+        // from those releases by putting it in a later field.
         if let name = http.map({ CBOR.text($0.rawValue) }) {
             row +=
                 balancesByConnection

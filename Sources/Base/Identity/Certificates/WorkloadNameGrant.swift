@@ -7,7 +7,8 @@ import Primitives
 package struct WorkloadNameGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName
-    /// The executable, hashed from the descriptor that root's launcher is about to execute. The issuer attests to it.
+    /// The executable that the launcher, running as root, is about to execute. The hash is computed from the launcher's open
+    /// descriptor, and the issuer attests to it.
     package var executable: GrantedExecutable?
 
     package init(userID: UInt32, workload: WorkloadName, executable: GrantedExecutable? = nil) {

@@ -85,7 +85,8 @@ package struct MeshPaths: Hashable, Sendable {
     package var topicsSocket: String { nodeDirectory + "/topics.sock" }
     package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
     package var nodeLock: String { nodeDirectory + "/lock" }
-    /// The file in which an issuer saves the processes' rights for its successor. It lasts until reboot.
+    /// The file in which the issuer logs the names and grants that processes hold, for the next issuer process to read. The file
+    /// lasts until reboot.
     package var issuerRightsFile: String { nodeDirectory + "/rights" }
     private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
     package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
@@ -129,7 +130,8 @@ package struct MeshPaths: Hashable, Sendable {
     package var trustLockFile: String { domain + "/trust.lock" }
     /// The signed policy that this host's node holds.
     package var policyFile: String { policyDirectory + "/current" }
-    /// The file of a concurrently signed policy, for as long as it is held alongside the current one.
+    /// The file of a rival policy: one that was signed concurrently with the current policy. The file exists while this host
+    /// holds both.
     package var rivalPolicyFile: String { policyDirectory + "/rival" }
     /// The files of all policies that may be held at once, starting with the current policy's.
     package var policyFiles: [String] {
@@ -151,7 +153,8 @@ package struct MeshPaths: Hashable, Sendable {
     package static let joinFileName: String = "MESH_JOIN_FILE"
     /// The file with the guest token that was given to `mesh join`. Launches use the token to renew the certificate.
     package var savedGuestTokenFile: String { issuerDirectory + "/join-token" }
-    /// The file in which a node saves incarnations and tombstones for its successor.
+    /// The file in which a node saves instances' incarnations (sidecar numbers) and tombstones (withdrawals of announcements),
+    /// for the next node process to read.
     package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 
     // MARK: Configuration

@@ -59,14 +59,16 @@ extension MeshPaths {
     /// The name prefix that marks a directory of image changes whose instance has left this host.
     package static let leftChangesPrefix = "left."
 
-    /// The hidden `mesh` subcommand that sets aside the image-declared volumes of instances that have left this host.
+    /// The hidden `mesh` subcommand that cleans up after instances that have left this host. The subcommand sets aside (keeps
+    /// under another name) the volumes that their images declare.
     package static let orphanedChangesSubcommand = "sweep-left-changes"
 
     /// The hidden `mesh` subcommand that runs before a shutdown, and marks workloads that seem to have written data outside their
     /// volumes.
     package static let ownFilesSubcommand: String = "mark-own-files"
 
-    /// Returns the marker file that makes the workload's first instance wait for this host's reboot instead of moving.
+    /// Returns the path of a marker file for data outside volumes. While the file exists, the workload's first instance waits for
+    /// this host to reboot instead of moving to another host.
     package func localDataMarkerFile(of workload: WorkloadName) -> String {
         managedImageChangesDirectory(workload) + "/0/has-data"
     }
@@ -87,8 +89,8 @@ extension MeshPaths {
     /// The environment variable with the digests of the images that a launch must run, if its deployment order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
-    /// The environment variable that forbids a launch to run a different image of the same name than the order pins. Deployment
-    /// orders of earlier releases allow such a substitute.
+    /// The environment variable that makes a launch run exactly the image that its deployment order pins. Orders of earlier
+    /// releases also allow a different image with the same name.
     package static let exactImageName = "MESH_IMAGE_EXACT"
 
     /// The environment variable whose change resets an instance's files to those of its image.
@@ -113,8 +115,8 @@ extension MeshPaths {
     /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
     package func pauseMarkerFile(ofLauncher launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
-    /// Returns the marker file that exists while a volume's directory holds a frozen copy of its files, which an earlier release
-    /// embedded in an order (see `GeneratedVolume`).
+    /// Returns the path of a marker file for a generated volume (see `GeneratedVolume`). The marker exists while the volume's
+    /// directory holds a frozen copy of files that an earlier release embedded in a deployment order.
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
     package func generatedVolumeMarkerFile(of volume: String) -> String {

@@ -18,8 +18,8 @@ extension WorkloadConfiguration {
         }
         let named = listedServedPorts + listeners.map(\.port).filter(isInServedRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
-        // A port on 127.0.0.1 is private if the program also listens on an external address. It is always
-        // private in an image, whose programs are written for containers.
+        // Ports on 127.0.0.1 aren't served if the program also listens on an external address. They are never served for a
+        // program from an image, because such programs are written for containers.
         let isLocal = image.name.isEmpty && listeners.allSatisfy { $0.isLocal || $0.mayBeClient }
         let open = listeners.filter { $0.mayBeClient ? !$0.isLocal : $0.isLocal == isLocal }
         return Set(open.map(\.port) + named).sorted()
@@ -74,8 +74,8 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // Don't send unchanged verdicts while waiting for the program's first port, so that callers keep waiting until the start
-        // timeout.
+        // While waiting for the program's first port, send the verdicts (per-port access decisions) only if they have changed.
+        // Callers then keep waiting until the start timeout.
         if isChanged || !isAwaitingPorts { sendAllVerdicts() }
         schedulePortScan()
     }
@@ -95,7 +95,8 @@ extension SidecarCore {
         }
     }
 
-    /// Whether verdicts are withheld, and callers wait, until the program opens a port.
+    /// Whether the sidecar is waiting for the program to open its first port. Meanwhile the sidecar withholds its verdicts
+    /// (per-port access decisions), so callers wait too.
     var isAwaitingPorts: Bool {
         guard configuration.servesDetectedPorts, authorizer.found.isEmpty, openGatewayPorts.isEmpty else {
             return false

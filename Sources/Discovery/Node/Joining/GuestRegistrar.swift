@@ -30,8 +30,8 @@ struct GuestRegistrar {
         register.cancelTokens(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
-        // Sign a trial certificate with the longest host name. If the token's workload names don't fit in a certificate, creating
-        // the token fails, instead of each guest's start.
+        // Check that the token's workload names fit in a certificate, by signing a trial certificate with the longest host name.
+        // Names that don't fit then fail when the token is created, instead of each time a guest starts.
         let longest = IssuerCertificateRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)

@@ -146,9 +146,10 @@ final class RelayServer {
         for neighbour in neighbours { tell(.waits(number, for: callee), neighbour) }
     }
 
-    /// Fetches a connection that waits at the relay `endpoint` for a callee on a neighbouring host, and relays it further.
+    /// Acts as a second relay: fetches a connection that is waiting at the relay `endpoint`, and relays it to `callee` on a
+    /// neighbouring host.
     ///
-    /// - Parameter flight: the first message to send, which identifies the waiting connection to that relay.
+    /// - Parameter flight: the first message to send to the other relay. The message identifies the waiting connection.
     func fetchConnection(for callee: InstanceID, fromRelay endpoint: Endpoint, firstFlight flight: [UInt8]) {
         let neighbour = callees.first { $0.value.contains { $0.instance == callee } }?.key
         guard relaying != .off, fetching < Limits.fetchedCallsMaximum, let neighbour else { return }

@@ -6,57 +6,61 @@ import Primitives
 
 package enum HostMessage: Equatable {
     package enum AcceptedVolumeScope: UInt64 {
-        /// Only the volumes whose use is blocked.
+        /// Accept only the volumes on which mesh has blocked programs from starting.
         case held = 0
-        /// All volumes, on a host that is about to become their home host.
+        /// Accept all volumes. Used on a host that is about to become their home host.
         case all = 1
-        /// Like `all`, but a missing volume isn't filled from a directory of the user's.
+        /// Like `all`, but a missing volume isn't filled with the content of the user's own directory.
         case empty = 2
     }
 
     /// A volume's home host offers a new snapshot with this digest. The receiver responds with `done`, or with `morePages` to get
-    /// the `root` of the snapshot index. The receiver then requests the rest with `pages` and `blocks`, and gets each part as a
-    /// separate message. Release 0.2.0 exchanges the whole index instead of the root.
+    /// the `root` of the snapshot index. After the root, the receiver requests the index's `pages` and the files' `blocks`, and
+    /// gets each part as a separate message. Release 0.2.0 exchanges the whole index instead of the root.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
-    /// Reports that the home host's volumes still match the snapshot with this digest, at the lineage points in the record. A
-    /// host that stores exactly that snapshot adopts the record's time.
+    /// Reports that the home host's volumes still match the snapshot with this digest, at the versions (lineage points) in the
+    /// `VolumeRecord`. A host that stores exactly that snapshot updates its copy's time to the record's time.
     case unchanged(VolumeRecord, digest: [UInt8])
-    /// Asks a volume's home host to update all copies, or only the copy on host `to`. `isLast`: the service has stopped, and is
-    /// moving there.
+    /// Asks a volume's home host to update all copies, or only the copy on host `to`.
+    /// `isLast`: the service has stopped, and is moving to host `to`.
     /// `wantsNotices`: any number of `notice` messages may precede the response.
-    /// `workloads`: the volume group's members according to the caller's orders, which the home host may not have yet; empty for any.
+    /// `workloads`: the workloads in the volume's group according to the requester's deployment orders, which the home host may
+    /// not have received yet. Empty means any workloads.
     case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false, workloads: [String] = [])
     /// Asks a volume's future home host to fetch what the service needs besides its data.
     case prepare(volume: String)
-    /// Asks a volume's future home host to turn its copy from `time`, or a later one, into the volume. `isLoss`: the previous
-    /// home host is lost.
+    /// Asks a volume's future home host to turn its copy into the live volume. The copy must be from `time` or later. `isLoss`
+    /// means that the previous home host is lost.
     case adopt(volume: String, time: UInt64, isLoss: Bool = false)
-    /// Gives the home host signed orders before a move stops the service. The orders restart the service if the final copy fails.
+    /// Gives the home host signed deployment orders to keep in reserve, before a move stops the service. If the move's final copy
+    /// fails, these orders restart the service.
     case hold(volume: String, orders: [[UInt8]])
-    /// Asks a host to delete its copy. If the home host's `lineages` are given, the copy is deleted only if it is an ancestor of
-    /// the home host's data. Otherwise the copy is set aside.
+    /// Asks a host to delete its copy. `lineages`, if given, are the version histories of the home host's volumes. The copy is
+    /// then deleted only if it is an ancestor of the home host's data, and is otherwise set aside (kept under another name).
     case drop(volume: String, lineages: [String: VolumeLineage] = [:])
     /// Requests the host's records of volumes and copies. The response is `bytes` with an encoded `HostStatus`.
     case inventory
     /// Asks which of these paths exist. The response is `bytes` with a 1 or a 0 for each path.
     case findPaths([String])
-    /// Asks the home host to accept its current directories as the data of the group's volumes.
+    /// Asks the home host to accept whatever its volume directories now contain as the valid data of `volume` and the other
+    /// volumes in its group.
     case accept(volume: String, AcceptedVolumeScope)
-    /// Asks the host where bind mounts originated to replace the user's directories with the volumes' data. The response is
-    /// `bytes` with a message for the user.
+    /// Asks a host to replace the user's bind-mounted directories with the volumes' data. The request goes to the host on which
+    /// the bind mounts originated. The response is `bytes` with a message for the user.
     case returnToOrigin(volume: String)
-    /// Asks the home host to replace a volume with a set-aside version, `NAMESPACE/NAME@…`. The response is `bytes` with a
-    /// message for the user.
+    /// Asks the home host to replace a volume with a version that was set aside under the name `NAMESPACE/NAME@…`. The response
+    /// is `bytes` with a message for the user.
     case useAside(String)
     /// Asks the home host to apply `FileEdits` to a volume of this workload. The response is `bytes` with their result.
     case edits(volume: String, workload: String, [UInt8])
-    /// A volume's home host starts shipping PostgreSQL's log: each `PostgresLogPosition` in `bytes` is answered by a `PostgresLogBatch`. With
-    /// `hasLineages`, a frame with the volumes' lineages follows each batch.
+    /// A volume's home host starts shipping PostgreSQL's log to a host with a copy. That host sends each `PostgresLogPosition` in
+    /// a `bytes` message, and the home host answers with a `PostgresLogBatch`. With `hasLineages`, each batch is followed by a
+    /// frame with the volumes' lineages (version histories).
     case log(volume: String, hasLineages: Bool = false)
     /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
-    /// Opens a backup repository on the peer (`HostedRepository`). After `done`, each request is sent as a head and a body, and is
-    /// answered with `bytes`.
+    /// Opens a backup repository on the peer (`HostedRepository`). Once the peer has responded with `done`, each repository
+    /// request is sent as a head and a body, and is answered with `bytes`.
     case repository(volume: String, keyID: String)
     /// Carries a `SiteRecordExchange.Message`. The response is `bytes` with another such message.
     case sites([UInt8])
@@ -70,16 +74,17 @@ package enum HostMessage: Equatable {
 
     case done
     case more
-    /// Like `more`, but from a host that accepts a snapshot index in pages. Release 0.2.0 decodes it as `more`.
+    /// Like `more`, but also says that the responding host accepts a snapshot index in pages. Release 0.2.0 decodes this message
+    /// as `more`.
     case morePages
-    /// The root of a snapshot index. `isDraft`: the files are still changing, so the receiver only retains the new ones for a
-    /// later offer.
+    /// The root of a snapshot index. `isDraft` means that the files are still changing, so the receiver only retains the new
+    /// files for a later `offer`.
     case root([UInt8], isDraft: Bool)
     /// Requests the pages of a snapshot index that have these hashes.
     case pages([[UInt8]])
     /// The total size of the blocks that the snapshot's receiver is about to request.
     case expecting(bytes: UInt64)
-    /// Lines about the progress of a request.
+    /// Lines of text that report the progress of a request.
     case notice(String)
     /// Requests blocks of a snapshot. Each row has a file's node number, followed by the numbers of its blocks.
     case blocks([[UInt64]])

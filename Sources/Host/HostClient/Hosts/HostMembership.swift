@@ -36,8 +36,8 @@ package enum HostMembership {
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
     }
 
-    /// Returns this host's certificate if it isn't valid now and must be renewed with a join token. That excludes managers, which
-    /// renew their own, and domains with an offline root, which use `mesh trust sign`.
+    /// Returns this host's issuer certificate if it isn't valid now and must be renewed with a join token. Returns nil on a
+    /// manager, which renews its own certificate, and in a domain with an offline root, which uses `mesh trust sign`.
     package static func issuerNeedingRenewal(_ files: TrustFiles) -> Certificate? {
         guard let issuer = files.issuer, case let now = KeyFiles.nowInWholeSeconds(),
             issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,

@@ -44,7 +44,8 @@ package struct NodeQuery: ~Copyable {
         try request(.hosts, paths) { if case .hosts(let hosts) = $0 { hosts } else { nil } }
     }
 
-    /// Returns the guests sorted by name, and the hosts whose guests the node can't know.
+    /// Returns the guests (containers that have joined the domain), sorted by name. Also returns the hosts whose guests the node
+    /// can't list.
     package static func guests(_ paths: MeshPaths, includingStranded: Bool = false) throws(CommandError) -> (
         guests: [KnownGuest], unlistedHosts: [String]
     ) {

@@ -53,8 +53,8 @@ package final class RunnerClient {
         }
         let hadNode = try NodeQuery(directories.paths) != nil
         let client = try startAndConnect(directories)
-        // Restart the node if it has stopped. The first start of a runner stops the login session's node, and other hosts may be
-        // waiting for that node.
+        // Restart the node if it has stopped, because other hosts may be waiting for it. The node that belongs to the login
+        // session is stopped when a runner first starts.
         if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNodeClient(directories) }
         return client
     }

@@ -39,7 +39,7 @@ package struct WaitingWorkload {
     {
         let list = try hosts.placedWorkloads()
         let known = try hosts.allHosts()
-        // A host that hasn't received the domain's state can't know what is running.
+        // Report nothing until this host has received the domain's state, because it can't know what is running before then.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
             host.hostStatus.assignments.filter { host.isAlive || $0.value.hasFinishedRun }.keys
@@ -75,7 +75,8 @@ package struct WaitingWorkload {
             }
     }
 
-    /// Returns the services whose home host doesn't create a volume, because another order names a different home host for it.
+    /// Returns the services that wait because their home host doesn't create one of their volumes. The host refuses because
+    /// another deployment order names a different home host for that volume.
     private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works

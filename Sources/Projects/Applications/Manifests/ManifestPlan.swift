@@ -34,7 +34,7 @@ package struct ManifestPlan {
         for object in objects.all where !object.kind.isWorkload { validateNonWorkloadObject(object) }
         for object in objects.all where object.kind.isWorkload { addWorkloads(object) }
         let instances = ManifestScalingRules(&workloads, callees, objects)
-        // A finding about a value replaces the default finding for its field.
+        // If a field's value has its own finding, drop the field's default finding (`asWritten`).
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings

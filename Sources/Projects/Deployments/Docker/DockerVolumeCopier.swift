@@ -68,8 +68,8 @@ package struct DockerVolumeCopier {
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
     }
 
-    /// Throws if a container would keep docker from using the copy or from releasing the existing volume, or if the volume to be
-    /// replaced has a driver or options.
+    /// Throws if a docker container would prevent docker from using the copied volume, or from releasing the existing volume.
+    /// Also throws if the volume to be replaced has a driver or options.
     package func checkForConflicts(with volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         var users = isReplaced ? try containerNames("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containerNames(of: mount) }

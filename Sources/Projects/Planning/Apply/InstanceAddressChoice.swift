@@ -11,7 +11,7 @@ import Workloads
 struct InstanceAddressChoice {
     private let draft: PlanDraft
     private let applied: [WorkloadSpec]
-    /// The address book, which is requested only when a salt is needed.
+    /// The directory of virtual addresses. The planner requests it only when an address salt has to be chosen.
     private lazy var book: VirtualAddressDirectory? = {
         guard case .addressBook(var book)? = draft.ask(.addressBook) else { return nil }
         let current = Set(draft.facts.specs.map(\.workload))
@@ -30,8 +30,8 @@ struct InstanceAddressChoice {
         let hosts: [HostStatusAndLiveness] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
         let isSeveral: Bool = workload.spec.placement.mayHaveSeveralInstances && !workload.spec.schedule.isSet
-        // By default, a workload deployed by an earlier release keeps its shared address, which may be listed in a file such as
-        // pg_hba.conf.
+        // By default, the instances of a workload that an earlier release deployed keep sharing one address. That address may be
+        // listed in a file such as pg_hba.conf.
         let isEarlier: Bool = former != nil && former?.addressing == nil
         guard
             let isWanted = workload.hasInstanceAddresses
@@ -58,8 +58,8 @@ struct InstanceAddressChoice {
             salt: book?.collisionFreeSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
-        // Allow only a server to call its own name. In other workloads, such a call would mean what it does for `mesh run`: that
-        // the name resolves to the other instances (see `callsOwnInstances`).
+        // Allow only a server to call its own name. For any other workload, such a call rule would make the name resolve to the
+        // workload's other instances, as it does for `mesh run` (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
         let calls: [WorkloadConfiguration.CallRule] = workload.configuration.calls
         let own: [WorkloadConfiguration.CallRule] = (workload.compose?.ownCalls ?? []).filter {

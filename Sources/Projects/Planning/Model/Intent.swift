@@ -9,13 +9,13 @@ import Workloads
 package indirect enum Intent {
     /// Deploys a project, for `mesh apply` and `mesh up`.
     case apply(Project, ApplyOptions)
-    /// Updates the current deployment orders of these workloads to newer images.
+    /// Redeploys these workloads with newer images, by updating their current deployment orders.
     case update([WorkloadSpec], OrderScope)
     /// Transfers this host's standalone workloads to the domain.
     case share
-    /// Chooses another home host for a group of new workloads, because the hosts in `refused` have rejected it.
+    /// Chooses another home host for a group of new workloads, because the hosts in `refused` have rejected the group.
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
-    /// Retries a workload that failed to start, if the cause is that its user has replaced its directories.
+    /// Retries a workload that failed to start, if mesh blocked its volumes because the user has emptied or replaced their directories.
     case reset(AwaitedState)
     /// Starts the services that were stopped or have crashed. A job that has exited runs again only if it is in `named`.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
@@ -39,7 +39,7 @@ package struct LifecycleOptions {
     /// Whether to follow docker compose's rules: finished jobs run again, and a start succeeds as soon as the program has been
     /// executed.
     package var followsCompose: Bool = false
-    /// The namespace whose one-off runs `down` also stops.
+    /// If set, `down` also stops the one-off runs (`mesh run`) in this namespace.
     package var endsRunsIn: String?
     /// The directory of the compose file that the command has read, for `EmbeddedFileRefresher`.
     package var checkout: String?
@@ -52,7 +52,7 @@ package struct WorkloadSelection {
     package var groups: [[WorkloadName]]
     /// The single instances selected by arguments such as `shop/web.2`.
     package var instances: [Slot] = []
-    /// If set, only the deployment orders of this scope are changed.
+    /// If set, only the deployment orders of this scope (this host alone, or the whole domain) are changed.
     package var scope: OrderScope?
 
     package init(groups: [[WorkloadName]]) { self.groups = groups }
@@ -66,11 +66,12 @@ package struct WorkloadSelection {
 /// The workloads of one command's files, with their images and the roles of their mounts.
 package struct Project {
     package var workloads: [AppliedWorkload]
-    /// Maps the volume of each existing bind mount that now lies inside another bind mount to the path of that enclosing mount.
+    /// The existing bind mounts that now lie inside another bind mount. Maps each inner mount's volume to the path of the
+    /// enclosing mount.
     package var absorbed: [String: String] = [:]
     /// The project's deployed services that are no longer in its files.
     package var departed: [WorkloadName] = []
-    /// The project's services that another file may still define.
+    /// The project's services that may still be defined in a file that this command didn't read.
     package var ofOtherFiles: Set<WorkloadName> = []
     /// Workloads of other projects that share a network with this one.
     package var neighbours: [WorkloadName] = []
@@ -79,7 +80,7 @@ package struct Project {
     package var hasAlerts: Bool = false
     /// Whether the files were received over ssh, and are still in the staging directory.
     package var isStaged: Bool = false
-    /// Whether the files were sent by ssh.
+    /// Whether this host received the project's files from a client over ssh.
     package var isReceived: Bool = false
 
     package init(_ workloads: [AppliedWorkload]) { self.workloads = workloads }
@@ -98,13 +99,13 @@ package struct ApplyOptions {
     package var starts: Bool = true
     /// Whether a workload may start without dependencies that are neither selected nor running.
     package var ignoresMissingNeeds: Bool = false
-    /// For each workload, the dependencies whose replacement restarts it.
+    /// Maps each workload to some of its dependencies. The workload is restarted when one of these is replaced.
     package var follows: [WorkloadName: [WorkloadName]] = [:]
     /// Additional dependency conditions that must be met before the command returns.
     package var awaitedNeeds: [StartDependency] = []
-    /// The number of hosts to invite first.
+    /// The number of hosts to invite to the domain before deploying.
     package var invitations: Int = 0
-    /// The project in docker, if its data is to be moved here first.
+    /// The same project in docker, if its data is to be moved to mesh before deploying.
     package var docker: DockerImportProject?
 
     package init() {}

@@ -57,8 +57,8 @@ struct RunPlanner {
             try requireLocalData()
             if let project = intent.project { draft.addFileOperations(for: [name], in: project) }
             var own: WorkloadSpec = oneOffRunSpec(of: workload)
-            // Drop the mount roles, because a run without a deployment order mounts the paths directly. A project received over
-            // ssh keeps them, because its data may not be in the received directory.
+            // Drop the spec's `mounts` (each mount's role), because a run without a deployment order mounts the paths directly.
+            // Keep them for a project that was received over ssh, because its data may not be in the received directory.
             if intent.project?.isReceived != true { own.mounts = [] }
             return draft.add(.project(.runOnce(PlannedRun(name: name, host: nil, spec: own))))
         }
@@ -69,8 +69,8 @@ struct RunPlanner {
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
-    /// Returns the workload with network links, so that the project's services accept its calls. As with docker, calls to the
-    /// service's name don't reach the one-off run.
+    /// Returns the workload linked to the project's deployed services, so that those services accept its calls. As with docker,
+    /// calls to the service's name don't reach the one-off run.
     private func workloadWithNetworkLinks() throws(PlanRefusal) -> AppliedWorkload {
         guard intent.project != nil else { return intent.workload }
         var linked: [AppliedWorkload] = [intent.workload]
@@ -142,7 +142,8 @@ struct RunPlanner {
         return status
     }
 
-    /// Returns the hosts that have or may get the volumes of a service without a home host, such as a migration that was never applied.
+    /// Returns the hosts that have the service's volumes, or on which the volumes may be created. Applies to a service without a
+    /// home host, such as a migration that was never deployed.
     ///
     /// - Returns: nil if the service's deployment order determines the host, or if the service has no data.
     private func eligibleVolumeHosts() throws(PlanRefusal) -> Set<String>? {
@@ -207,8 +208,8 @@ struct RunPlanner {
 
     // MARK: Building the spec for a remote host
 
-    /// Returns the spec to send to `host`. Returns nil to run the applied version instead, if the host has an earlier release or
-    /// the applied config can't be read.
+    /// Returns the spec to send to `host`, or nil to make the host run the deployed version instead. The result is nil if the
+    /// host has an earlier release, or if the deployed config can't be read.
     private func remoteRunSpec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal)
         -> WorkloadSpec?
     {
@@ -287,7 +288,7 @@ struct RunPlanner {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the names of the settings that would make a run of this config execute something different from a run of `other`.
+    /// Compares this config with `other`, and returns the names of the differing settings that affect what a run executes.
     ///
     /// - Parameter hasCommand: whether a command given on the command line replaces the service's command.
     package func runDifferences(from other: WorkloadConfiguration, hasCommand: Bool) -> [String] {

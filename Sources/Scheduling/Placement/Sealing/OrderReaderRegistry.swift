@@ -1,6 +1,6 @@
-// The public keys to which deployment orders are encrypted. Each host publishes one in the domain's store, signed by its issuer's
-// key, and a second one signed by its operator key if that covers more names. The attached certificate says which workloads'
-// orders the key may read.
+// The public keys to which deployment orders are encrypted. Each host publishes such a key in the domain's store, in a reader
+// record signed by the host's issuer key. A host whose operator key covers more workload names publishes a second record, signed
+// by that key. The record's certificate says which workloads' orders the key may read. A record has this format:
 //
 //     [ [X25519 key, signature], certificate ]
 //
@@ -16,7 +16,8 @@ package struct OrderDecryptionKey: Sendable {
     package let certificate: Certificate
     let seal: SealDecryptionKey
     let record: [UInt8]
-    /// The key that signs redacted orders (outlines). Nil for an issuer's key, which isn't retained.
+    /// The key that signs outlines (redacted deployment orders). Nil if this value was created from an issuer's key, because that
+    /// key isn't retained.
     let signer: SigningKeyPair?
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate) {
@@ -37,10 +38,10 @@ package struct OrderReaderRegistry: Sendable {
 
     package static let keyPrefix = "reader:"
 
-    /// The verified readers, by their keys in the store.
+    /// The verified readers of deployment orders, indexed by the store key under which each record was published.
     private(set) var readers: [String: Reader] = [:]
-    /// The reader records as received, verified or not. They are retained because a record can arrive before the trust bundle
-    /// that contains its root.
+    /// The reader records as received, verified or not. Unverified records are retained because a record can arrive before the
+    /// trust bundle that contains its certificate's root.
     private var heard: [String: [UInt8]] = [:]
     private var heardBytes = 0
 
@@ -62,7 +63,8 @@ package struct OrderReaderRegistry: Sendable {
         readers[key] = reader
     }
 
-    /// Verifies all records again if `isNew` says that the revocations or roots have changed, or if a reader's certificate has expired.
+    /// Verifies all reader records again if a reader's certificate has expired, or if `isNew` is true. `isNew` means that the
+    /// revocations or the trusted roots have changed.
     mutating func reverifyRecords(_ trust: OrderVerifier, hasTrustChanged isNew: Bool, at now: WallTime) {
         guard isNew || readers.values.contains(where: { $0.certificate.notAfter <= now }) else { return }
         for (key, bytes) in heard {
@@ -125,6 +127,6 @@ extension OrderVerifier {
 }
 
 extension Limits {
-    /// The total size of reader records beyond which unverified ones aren't retained for later.
+    /// Once the stored reader records reach this total size, records that fail verification are dropped instead of retained for later.
     static let readerRecordsBytesMaximum = 1 << 20
 }

@@ -7,14 +7,16 @@ package struct VolumeRecord: Hashable, Sendable {
     /// The status of a volume's backups. Times are in seconds since 1970, and 0 means never.
     package struct BackupStatus: Hashable, Sendable {
         package var time: UInt64 = 0
-        /// When a previous home host made its last backup. The schedule doesn't count from this time, so a new home host makes a
-        /// backup immediately.
+        /// The time of the last backup that a previous home host made. The backup schedule ignores this time, so a new home host
+        /// makes a backup immediately.
         package var formerTime: UInt64 = 0
-        /// The `key` of the volumes in the last backup, if those belong to several parts of a project; empty otherwise.
+        /// A short hash of the volumes' names, if the last backup covered several services of a project that share no volume.
+        /// Empty otherwise.
         package var jointKey: String = ""
         /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
-        /// When this host found backups left by an earlier volume with the same name. The backup schedule counts from this time.
+        /// The time at which this host found existing backups from an earlier volume of the same name. The backup schedule counts
+        /// from this time.
         package var foundTime: UInt64 = 0
         /// When the service was last started on a restored backup, and passed its checks.
         package var startTime: UInt64 = 0
@@ -22,7 +24,7 @@ package struct VolumeRecord: Hashable, Sendable {
         package var location = ""
         /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases.
         package var repository = ""
-        /// Whether the error in `trouble` occurred after the backup itself had succeeded, in which case another backup wouldn't help.
+        /// Whether the backup itself succeeded, and the error in `trouble` occurred afterwards. If so, another backup wouldn't help.
         package var isMade = false
         /// The reason why the last backup failed, or empty if it succeeded.
         package var trouble = ""
@@ -30,7 +32,8 @@ package struct VolumeRecord: Hashable, Sendable {
         package init() {}
     }
 
-    /// A record that a volume was created from a copy after its previous home host was lost. Both times are in milliseconds.
+    /// Describes a failover: the volume was created from a copy after its previous home host was lost. `time` and `copyAge` are
+    /// in milliseconds.
     package struct TakeoverRecord: Hashable, Sendable {
         package let source: String
         package let time: UInt64
@@ -39,14 +42,15 @@ package struct VolumeRecord: Hashable, Sendable {
 
     /// The volumes, as `NAMESPACE/NAME`. A copy contains all volumes that share a service, captured at the same moment.
     package var volumes: [String]
-    /// The epoch of the deployment order under which the data was written. Data of a higher epoch is newer, regardless of clocks.
+    /// The epoch (a version counter) of the deployment order under which the data was written. Data with a higher epoch is newer,
+    /// regardless of clocks.
     package var epoch: UInt64
     /// The host that a copy came from, or empty if this record describes the volume itself.
     package var source = ""
     /// The time at which a copy was captured, in milliseconds since 1970 by the source host's clock.
     package var time: UInt64 = 0
     package var bytes: UInt64 = 0
-    /// The workloads that write a copy's volumes, as `NAMESPACE/NAME`.
+    /// For a copy, the workloads that write to the original volumes, as `NAMESPACE/NAME`.
     package var workloads: [String] = []
     /// The reason why a volume lacks copies, or empty if it has all of them.
     package var trouble = ""
@@ -56,10 +60,11 @@ package struct VolumeRecord: Hashable, Sendable {
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverRecord?
-    /// The lineage (history) of each volume with data in a copy. Empty if the sender or the holder runs an earlier release.
+    /// For a copy, the lineage (version history) of each volume that has data in it. Empty if the host that sent the copy, or the
+    /// host that stores it, runs an earlier release.
     package var lineages: [String: VolumeLineage] = [:]
-    /// Whether a copy has the data of several services that share no volume. If so, a database's log must not get ahead of the
-    /// other volumes.
+    /// Whether a copy has the data of several services that share no volume. If so, a database's shipped log must not advance the
+    /// database past the point in time of the other volumes.
     package var hasSeveralParts: Bool = false
 
     package init(volumes: [String], epoch: UInt64) {
@@ -69,10 +74,10 @@ package struct VolumeRecord: Hashable, Sendable {
 
     package var isCopy: Bool { !source.isEmpty }
 
-    /// Returns the note for a volume that is created from this copy. The copy's age is corrected for the offset between the two
-    /// hosts' clocks.
+    /// Returns the `TakeoverRecord` for a volume that is created from this copy. The copy's age is corrected for the clock offset
+    /// between the source host and the host that stores the copy.
     ///
-    /// - Parameter now: the time by the clock of the host that holds the copy, in milliseconds since 1970.
+    /// - Parameter now: the time by the clock of the host that stores the copy, in milliseconds since 1970.
     package func makeTakeoverRecord(at now: UInt64) -> TakeoverRecord {
         TakeoverRecord(
             source: source, time: now, copyAge: max(now + sourceClock, time + ownClock) - time - ownClock)

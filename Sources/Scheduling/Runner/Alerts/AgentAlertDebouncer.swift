@@ -1,5 +1,5 @@
-// Debounces the problems that the agents report in files. Most raise an alert only after a delay, because they appear briefly
-// during any change. Does no I/O.
+// Debounces the problems that agent processes report in files. Most problems raise an alert only after a delay, because they
+// appear briefly during any change. Does no I/O.
 
 import Placement
 import Primitives

@@ -33,7 +33,8 @@ final class RuntimeDirectoryRecovery {
         return true
     }
 
-    /// Returns true once, when the launchers' time to recreate their directories has expired.
+    /// Returns whether the deadline for launchers to recreate their directories has passed. Clears a passed deadline, so true is
+    /// returned only once.
     func takeLauncherRestartIfDue(at now: MonotonicTime) -> Bool {
         guard let due = restartAt, due <= now else { return false }
         restartAt = nil

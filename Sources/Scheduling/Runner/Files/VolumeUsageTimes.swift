@@ -46,7 +46,7 @@ struct VolumeUsageTimes {
         return times
     }
 
-    /// Adds this host's named volumes, and its records of volumes and copies, to the facts for its host status.
+    /// Adds this host's named volumes, and its records of volumes and copies, to `facts`. The host status is built from `facts`.
     static func collectVolumeFacts(_ paths: MeshPaths, into facts: inout HostPlacer.LocalHostState) {
         func visibleEntryNames(_ directory: String) -> [String] {
             FileBytes.entryNames(inDirectory: directory).filter { !$0.hasPrefix(".") }
@@ -96,7 +96,7 @@ struct VolumeUsageTimes {
         return (try? FileBytes.replace(paths.machineIDFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
-    /// Returns the directories that change when a volume is created, removed or refilled.
+    /// Returns the directories to watch for changes. They change when a volume is created or removed, or is filled with new content.
     static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
         return FileBytes.entryNames(inDirectory: directory).map { "\(directory)/\($0)" } + [

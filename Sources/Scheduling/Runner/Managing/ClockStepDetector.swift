@@ -9,7 +9,7 @@ struct ClockStepDetector {
     /// The smallest change that is treated as a clock step. It exceeds any slewing between two checks.
     private static let stepMilliseconds: Int64 = 10_000
 
-    /// The wall clock minus the monotonic clock at the last check, in milliseconds.
+    /// The difference between the wall clock and the monotonic clock (wall minus monotonic), in milliseconds, as of the last check.
     private var offset: Int64?
 
     /// If the wall clock has stepped, immediately retries the launchers that failed to start their programs.

@@ -49,7 +49,7 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// The placer's decision that assigned a slot to this host.
+    /// The decision by which the placer (scheduler) assigned an instance to this host.
     package struct Placement: Hashable, Sendable {
         package var scope: OrderScope
         package var epoch: UInt64
@@ -77,7 +77,8 @@ package struct InstanceSupervisor: Sendable {
         var runsAgain = false
         /// The failed check's message if the runner is stopping the instance as unhealthy; otherwise nil.
         var endsUnhealthy: String?
-        /// Overrides the spec's stop timeout for the stop that the current deployment order requests.
+        /// A stop timeout from the current deployment order. This value replaces the spec's timeout, but only for the stop that
+        /// the order requests.
         var orderedStopTimeout: MonotonicTime.Duration?
         /// The number of consecutive unrequested exits.
         package internal(set) var failures = 0
@@ -89,7 +90,7 @@ package struct InstanceSupervisor: Sendable {
     package internal(set) var kept: [Slot: SupervisedInstance] = [:]
     /// When each launcher's program was first seen running, by the launcher's process ID.
     package var begun: [Int32: MonotonicTime] = [:]
-    /// The launchers whose program was still running after `Limits.startedDuration`.
+    /// The process IDs of the launchers whose programs have run for at least `Limits.startedDuration`.
     var lasting: Set<Int32> = []
     /// The slots that may not start now, because their prerequisites aren't met.
     package var held: Set<Slot> = []

@@ -9,7 +9,7 @@ import Workloads
 
 struct DomainJobRunStore {
     var ledger: JobRunLedger
-    /// Since when scheduled runs have waited for the other hosts' statuses.
+    /// The time at which scheduled runs began to wait for the other hosts' statuses.
     fileprivate(set) var waitsSince: MonotonicTime?
     private let file: String
 
@@ -23,14 +23,16 @@ struct DomainJobRunStore {
             bytes.flatMap { try? [Slot: JobRunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
     }
 
-    /// Writes the ledger to disk. Errors are ignored, because the other hosts still receive the records if the disk is full.
+    /// Writes the ledger of job runs to disk. Errors are ignored: even if the disk is full, the other hosts still receive the run
+    /// records.
     fileprivate func save(isDurable: Bool) {
         try? FileBytes.replace(file, with: ledger.records.item.encoded(), isDurable: isDurable)
     }
 }
 
 extension PlacementContext {
-    /// Updates the ledger after a workload's order has changed.
+    /// Tells the ledger which job run the workload's deployment order now requests. `run` is nil if the workload was removed or
+    /// isn't a job.
     func setCurrentJobRun(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
         runs.ledger.setCurrentRun(run, of: name)
@@ -47,14 +49,16 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// Returns whether the instance has the currently deployed version. Other versions don't count toward the job's run.
+    /// Returns whether the instance has the currently deployed version of its workload. An instance of another version doesn't
+    /// count as a run of the job.
     fileprivate func hasDeployedVersion(_ entry: InstanceSupervisor.SupervisedInstance) -> Bool {
         entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
     }
 }
 
 extension Runner {
-    /// Synchronizes local jobs with the ledger. Must run before the supervisor starts anything.
+    /// Records the states of this host's jobs in the domain's ledger of job runs, and skips jobs that have already run. Call this
+    /// before the supervisor starts anything.
     func syncJobRunsWithLedger(at now: MonotonicTime) {
         guard let placing else { return }
         let wall = WallTime.current()
@@ -85,13 +89,14 @@ extension Runner {
         placing.publishJobRunRecords()
     }
 
-    /// Marks a job's run as open again if an order interrupted it or its program never started. Must run before the supervisor
-    /// records the exit.
+    /// Marks a job's run as open (not yet begun) again, if a deployment order interrupted the run or its program never started.
+    /// Call this before the supervisor records the exit.
     func reopenJobRunIfInterrupted(_ end: LauncherExitResult, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
-        // Note the shutdown, because a server that the host's shutdown stops exits with 0 and would look like a completed job.
+        // Record that the host is shutting down. A server that is stopped by the shutdown exits with 0, and would otherwise look
+        // like a completed job.
         if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, SystemShutdownDetector.isInProgress {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
@@ -107,7 +112,7 @@ extension Runner {
 
     /// Skips the scheduled runs that another host has handled.
     ///
-    /// - Returns: the workloads whose runs wait for the other hosts' statuses.
+    /// - Returns: the workloads whose scheduled runs must wait until the other hosts' statuses have arrived.
     func syncSchedulesAndListWaiting(at wall: WallTime) -> Set<WorkloadName> {
         guard let placing else { return [] }
         let entries: [InstanceSupervisor.SupervisedInstance] = supervisor.kept.values.filter {

@@ -19,7 +19,7 @@ package struct ConnectionEdge {
     /// The time of the newest record.
     package fileprivate(set) var last = ""
 
-    /// The counts that one end reports.
+    /// The counts that one end of the flows, the caller or the callee, reports.
     struct FlowCounts {
         fileprivate(set) var opened = 0
         fileprivate(set) var closed = 0
@@ -29,8 +29,8 @@ package struct ConnectionEdge {
         fileprivate(set) var toCallee = 0
         fileprivate(set) var toCaller = 0
 
-        /// The number of flows. Some flows' open records may have been deleted, so the closed and live flows are counted instead
-        /// if there are more of them.
+        /// The number of flows. The log records of some flows' openings may have been deleted, so this is the larger of `opened`
+        /// and `closed + live`.
         var flows: Int { max(opened, closed &+ live) }
         var isEmpty: Bool { flows == 0 && refused == 0 && denied == 0 }
     }
@@ -43,7 +43,8 @@ package struct ConnectionEdge {
     package var open: Int { maximumOfBothEnds(\.live) }
     /// The number of flows that were allowed but couldn't be opened.
     package var refused: Int { maximumOfBothEnds(\.refused) }
-    /// The number of denials by a rule: one per session and decision, or one per attempt to leave the mesh.
+    /// The number of denials by a rule. Within the mesh, each decision counts once per session. For destinations outside the
+    /// mesh, each attempt counts.
     package var denied: Int { maximumOfBothEnds(\.denied) }
     package var bytesToCallee: Int { maximumOfBothEnds(\.toCallee) }
     package var bytesToCaller: Int { maximumOfBothEnds(\.toCaller) }

@@ -25,7 +25,8 @@ final class DomainLogs {
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
-    /// The largest `last` count that is applied across all hosts. A larger count is applied by each host separately.
+    /// The largest value of `LogSelection.last` that is applied to the merged lines of all hosts. Each host applies a larger
+    /// value to its own lines separately.
     private static let tailMaximum = 100_000
 
     /// Starts the queries, and returns once each host has reported which logs it has, or has failed.
@@ -50,12 +51,13 @@ final class DomainLogs {
         tail = TailFilter(keeping: last, of: lines)
     }
 
-    /// Prints the merged lines, and follows the logs if that was requested.
+    /// Prints the merged lines, and keeps printing new lines if following was requested.
     ///
-    /// - Parameter goesOn: called when no log is being written; returns whether to keep following.
+    /// - Parameter goesOn: returns whether to keep following. Called when none of the logs is being written.
     func write(to output: LogsReport.Output, shouldKeepFollowing goesOn: () -> Bool) throws {
         while true {
-            // Decide whether to continue before reading, so that everything written up to that moment is still read.
+            // Decide whether to keep following before reading the logs. The last iteration then still reads everything that was
+            // written up to the decision.
             let follows =
                 selection.follows && isBeforeUntilLimit(WallTime.current().rfc3339.utf8)
                 && (own?.isBeingWritten == true || streams.contains(where: \.isWritten) || goesOn())
@@ -72,7 +74,8 @@ final class DomainLogs {
                 usleep(50_000)
                 continue
             }
-            // Lines from other hosts interrupt the wait, so a short timeout is needed only for this host's own logs and for held lines.
+            // The wait ends as soon as another host sends lines. So a short timeout is needed only to poll this host's own logs,
+            // and to print lines that were held back.
             let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
             receiveRemoteLines(
                 from: calls.hostsWithOpenCalls.filter { stream(of: $0).lines.isEmpty },
@@ -130,9 +133,9 @@ final class DomainLogs {
 
     // MARK: Reading
 
-    /// Reads until each host has a line queued, or has no more for now.
+    /// Reads lines until each host either has a line in its queue, or has no more lines for now.
     ///
-    /// - Parameter wholly: reads until no host has any more lines.
+    /// - Parameter wholly: if true, keeps reading until no host has any more lines.
     private func fillQueues(readsAll wholly: Bool = false) {
         while case let wanted = streams.filter({ $0.isBehind && (wholly || $0.lines.isEmpty) }),
             !wanted.isEmpty
@@ -187,7 +190,7 @@ final class DomainLogs {
 
     private func stream(of host: String) -> HostLogQueue {
         if let known = streams.first(where: { $0.host == host }) { return known }
-        // Create a stream for a host that wasn't responding at the start.
+        // The host has no queue because it wasn't responding when the command started. Create a queue now.
         let stream = HostLogQueue(host)
         stream.isBehind = false
         stream.hasFailed = true

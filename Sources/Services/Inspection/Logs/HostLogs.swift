@@ -15,7 +15,8 @@ enum LogFrameType: UInt8 {
     case origin
     /// Log entries, one per line, each preceded by its origin's number and a space.
     case entries
-    /// Everything written so far has been sent. The payload has `written`, `missed`, and the host's `time`.
+    /// All log lines written so far have been sent. The JSON payload has `written` (whether a log is still being written),
+    /// `missed` (whether output was discarded unread), and the host's `time`.
     case pause
 }
 
@@ -62,8 +63,9 @@ package final class HostLogs {
         return nil
     }
 
-    /// Returns when the workload's container files were created on this host, in the log's time format, or no bytes if older
-    /// lines needn't be skipped. The launcher records that time before its program starts.
+    /// Returns the time at which the workload's container files were created on this host, in the log's time format. Older log
+    /// lines are skipped. Returns an empty array if no lines need to be skipped. The launcher records the time before its program
+    /// starts.
     private func containerCreationTime(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
         let changes: String = paths.managedImageChangesDirectory(name)

@@ -34,7 +34,7 @@ package struct FlowTrace {
         var isFinalRecord: Bool { event == "close" || event == "refused" }
     }
 
-    /// A value on which the two ends disagree.
+    /// A value of the flow that the caller's and the callee's sidecars report differently.
     struct Difference: Equatable {
         let what: String
         let caller: String

@@ -67,8 +67,8 @@ struct CaddyRoute {
         ]
     }
 
-    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. A version rollout then loses no
-    /// requests, because rollouts never drop new connections.
+    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. Rolling out a new version of the
+    /// workload then loses no requests, because a rollout never drops new connections.
     private func reverseProxyHandler(
         to call: WorkloadConfiguration.CallRule, keepsAlive: Bool? = nil, versions: [String] = []
     )
@@ -95,7 +95,8 @@ struct CaddyRoute {
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
                 ]),
             ])
-        // Keeping streams across reloads is safe, because `SiteController` closes those of clients that have lost their permission.
+        // Keeping streams open across Caddy's config reloads is safe, because `SiteController` closes the streams of clients that
+        // have lost their permission.
         return keepsStreams ? proxy.addingMembers(["stream_close_delay": .text("720h")]) : proxy
     }
 

@@ -63,7 +63,8 @@ package struct ContainerLayerData: Equatable {
         var found: [(host: String, files: ContainerLayerData)] =
             chosen ?? own == own ? onThisHost(paths).map { (own, $0) } : []
         let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
-        // Consult the orders too, because a host's status lists a new workload's images only after a delay.
+        // Also use the deployment orders to find the workloads with images, because a host's status lists a new workload's images
+        // only after a delay.
         let containers: Set<WorkloadName> = Set(
             StoredOrders.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
         let others: [String] = ((try? domain?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {

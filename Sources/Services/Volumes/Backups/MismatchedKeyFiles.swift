@@ -30,8 +30,8 @@ struct MismatchedKeyFiles {
     /// can resume.
     private func mismatchedBackupFiles() throws -> [String] {
         guard try !command.runUnchecked(["check", "--no-lock"]).hasSucceeded else { return [] }
-        // List the packs before reading the indexes. No backup can start while an undecryptable index exists. If such an index is
-        // found, none of the listed packs therefore belongs to a running backup.
+        // List the pack files before reading the indexes. No backup can start while an undecryptable index exists. So if such an
+        // index is found afterwards, none of the listed packs belongs to a running backup.
         let packs = FileBytes.entryNames(inDirectory: directory.path + "/data").flatMap {
             directory.names(in: "data/" + $0)
         }
@@ -46,7 +46,7 @@ struct MismatchedKeyFiles {
             }
             indexed.formUnion(listed.compactMap { $0["id"].text })
         }
-        // Move the unindexed packs too, because restic's next prune would delete the unreadable backup's data.
+        // Also move the packs that no readable index lists. Otherwise restic's next prune would delete the unreadable backup's data.
         let unindexed = indexes.isEmpty ? [] : packs.filter { !indexed.contains($0) }
         return try unindexed.map { "data/\($0.prefix(2))/\($0)" }
             + undecryptableFiles("snapshot", in: "snapshots")
@@ -60,10 +60,10 @@ struct MismatchedKeyFiles {
         .map { "\(subdirectory)/\($0)" }
     }
 
-    /// Decrypts a repository file. The file is attributed to another master key if its hash matches its name, and restic rejects
-    /// it twice while still able to read the config.
+    /// Decrypts a repository file. The file is assumed to use another master key if it is intact (its hash matches its name), but
+    /// restic rejects it twice while still being able to read the repository's config.
     ///
-    /// - Returns: nil for a file of another master key, or an empty array if the file was deleted meanwhile.
+    /// - Returns: nil if the file uses another master key, or an empty array if the file was deleted meanwhile.
     private func decryptedContent(ofKind kind: String, id: String, in subdirectory: String) throws -> [UInt8]?
     {
         let name = "\(subdirectory)/\(id)"

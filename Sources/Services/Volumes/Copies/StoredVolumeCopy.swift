@@ -19,7 +19,8 @@ package struct StoredVolumeCopy {
     private let paths: MeshPaths
 
     private var indexFile: String { store.directory + "/index" }
-    /// The file that stores an incoming snapshot's record from just before the snapshot is committed until the record is published.
+    /// The file that temporarily stores an incoming snapshot's `VolumeRecord`. The file exists from just before the snapshot is
+    /// committed until the record is published.
     private var offerFile: String { store.directory + StoredVolumeCopy.offerName }
     private var receiver: CopyReceiver { CopyReceiver(of: volumes, in: store) }
 
@@ -40,7 +41,8 @@ package struct StoredVolumeCopy {
     package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
         link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
         try finishTransfer()
-        // Fail on unusable file owners only if the snapshot is unchanged, because a newer snapshot may have fewer owners.
+        // If this host can't use the copy's file owners, fail only if the offered snapshot is the one already stored. A newer
+        // snapshot may have fewer owners.
         if let failure = try checkFileOwners(), matchesDigest(digest) { throw failure }
         do { try receiver.receive(digest, over: link) { try stageRecord(record, digest) } } catch let unusable
             as SnapshotOwners.UnusableOwnersError
@@ -59,7 +61,7 @@ package struct StoredVolumeCopy {
     private func checkFileOwners() throws -> CommandError? {
         guard var held = record else { return nil }
         var failure: CommandError?
-        // Ignore other errors, because the next transfer repairs a damaged index.
+        // Ignore errors that aren't about file owners, because the next transfer repairs a damaged index.
         do { try receiver.requireUsableOwners() } catch {
             failure = (error as? SnapshotOwners.UnusableOwnersError)?.error
         }
@@ -70,8 +72,8 @@ package struct StoredVolumeCopy {
         return failure
     }
 
-    /// Stores the offered record if the copy already matches `digest` and is usable, and returns whether it did. The record may
-    /// name an old version, which is harmless because no content changes.
+    /// Stores the offered `VolumeRecord` if the copy already matches `digest` and is usable. Returns whether the record was
+    /// stored. The record may name an old version of the data, which is harmless because the copy's content doesn't change.
     package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, CopyRules.isSameVersion(offered, as: held),
@@ -91,8 +93,8 @@ package struct StoredVolumeCopy {
         unlink(offerFile)
     }
 
-    /// Completes a transfer that a crash interrupted. Otherwise the record could name an older version than the content has, and
-    /// a home host at that older version could overwrite the content.
+    /// Completes a transfer that a crash interrupted. Otherwise the copy's `VolumeRecord` could name an older version than the
+    /// copy contains. A home host that has the older version could then overwrite the newer content.
     private func finishTransfer() throws {
         guard let bytes = FileBytes.read(offerFile) else { return }
         try receiver.replayJournal()
@@ -112,12 +114,12 @@ package struct StoredVolumeCopy {
 
     // MARK: Adopting and removing the copy
 
-    /// Turns the copy into live volumes. An existing local volume of the same name is set aside.
+    /// Turns the copy into live volumes. An existing local volume of the same name is set aside (kept under another name).
     ///
     /// - Parameters:
-    ///   - wanted: the copy's volumes that are needed.
-    ///   - departed: the volumes to split off into a separate copy. All remaining volumes are set aside.
-    ///   - takeover: the note for each volume's record, if the copy replaces a lost home host.
+    ///   - wanted: the copy's volumes to turn into live volumes.
+    ///   - departed: the volumes to split off into a separate copy. Volumes in neither list are set aside.
+    ///   - takeover: the failover details to store in each volume's record, if the copy replaces a lost home host.
     package func adoptAsLiveVolumes(
         _ record: VolumeRecord, only wanted: [String], splittingOff departed: [String] = [],
         takeover: VolumeRecord.TakeoverRecord? = nil
@@ -129,7 +131,8 @@ package struct StoredVolumeCopy {
                 fix: "stop the program first")
         }
         for volume in kept { try volume.requireNoMounts() }
-        // Ignore a failed split, because the services must start even if the disk has no space for the new copy's index.
+        // Continue if `departed` can't be split off into a separate copy. The services must start even if the disk has no space
+        // for that copy's index.
         let isSplit: Bool = !departed.isEmpty && (try? splitOffVolumes(departed, from: record)) != nil
         let needed: [String] = wanted + (isSplit ? departed : [])
         try unpack(record, requiresSinglePointInTime: true) { tree in
@@ -138,8 +141,8 @@ package struct StoredVolumeCopy {
                 try volume.replaceContent(
                     with: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
             }
-            // Write the volumes' records before the copy's record is removed. A request that is repeated after a crash then finds
-            // at least one of the two.
+            // Write the new volumes' records before the copy's record is removed. A request that is repeated after a crash then
+            // finds the volumes' records, the copy's record, or both.
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
                 (own.backups, own.takeover) = (record.backups, takeover)
@@ -148,7 +151,8 @@ package struct StoredVolumeCopy {
         }
     }
 
-    /// Deletes a copy that its home host no longer updates, or sets it aside if deleting it could lose writes.
+    /// Deletes a copy that its home host no longer updates. If deleting the copy could lose writes, sets it aside (keeps it under
+    /// another name) instead.
     ///
     /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
     package func removeOrSetAside(
@@ -160,7 +164,7 @@ package struct StoredVolumeCopy {
         ) {
             try HostVolumeInventory.lineages(on: home, paths)
         }
-        // If the home host didn't respond, leave the copy until the next round.
+        // `mayDelete` is nil if the home host didn't respond. Keep the copy until the next attempt.
         guard let mayDelete else { return }
         guard mayDelete else { return try setAside(record) }
         if !departed.isEmpty { try splitOffVolumes(departed, from: record) }
@@ -190,7 +194,7 @@ package struct StoredVolumeCopy {
         try VolumeRecords(paths: paths).write(part)
     }
 
-    /// Unpacks the copy into set-aside volumes, to preserve writes that its home host lacks.
+    /// Unpacks the copy into set-aside volumes (volumes kept under other names), to preserve writes that the home host lacks.
     package func setAside(_ record: VolumeRecord) throws {
         try unpack(record, requiresSinglePointInTime: false) { tree in
             try setAsideVolumes(volumes, in: tree, writtenBy: record.source)
@@ -212,14 +216,14 @@ package struct StoredVolumeCopy {
     /// Unpacks the copy into plain directories, passes them to `take`, and removes the copy.
     ///
     /// - Parameters:
-    ///   - keepsOnePoint: whether services will start on the volumes, which must then be from a single point in time.
-    ///   - take: receives the directory that contains each volume under its name.
+    ///   - keepsOnePoint: whether all volumes must be from a single point in time. That is required if services will start on them.
+    ///   - take: receives the path of a directory that contains each volume under its name.
     private func unpack(
         _ record: VolumeRecord, requiresSinglePointInTime keepsOnePoint: Bool, _ take: (String) throws -> Void
     ) throws {
         try receiver.replayJournal()
-        // Rename the store first, because the new volumes will share the store's files, and later updates must not touch those.
-        // An interrupted attempt may have renamed the store already.
+        // Rename the snapshot store's directory first. The new volumes will share the store's files, so later updates of the copy
+        // must not touch those files. An interrupted attempt may have renamed the directory already.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()
@@ -228,7 +232,8 @@ package struct StoredVolumeCopy {
             }
         }
         if record.hasSeveralParts, keepsOnePoint {
-            // Only log a failure, because the services must start even if the disk has no space for a second version of the database.
+            // Set aside the database's writes that are newer than the snapshot. Only log a failure, because the services must
+            // start even if the disk has no space for a second version of the database.
             do {
                 try StoredPostgresLog(of: volumes, paths).setAsideLaterWrites(
                     snapshotDirectory: taken.directory, sourceHost: record.source)
@@ -251,7 +256,8 @@ package struct StoredVolumeCopy {
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
 
-    /// Returns the directories left by interrupted initial copies, moves and adoptions that haven't been modified for an hour.
+    /// Returns the leftover directories that haven't been modified for an hour. Such a directory remains when an initial copy, a
+    /// move, or a copy's conversion to live volumes is interrupted.
     package static func abandonedDirectories(
         excluding copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallTime.currentSeconds()
     )

@@ -1,5 +1,5 @@
-// Applies a user's decisions about a blocked volume, or about replacing a volume's content. The decisions take effect on the
-// volume's home host, whichever manager runs the command.
+// Applies a user's decisions about a blocked volume (one on which no program may start), or about replacing a volume's content.
+// Any manager may run the command, but the decisions take effect on the volume's home host.
 
 import AgentLogic
 import HostClient
@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 package enum VolumeRecovery {
-    /// Makes `host` accept its directories of the group's volumes in their current state.
+    /// Makes `host` accept whatever its directories of the group's volumes now contain as the valid data.
     package static func acceptCurrentData(
         _ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope, on host: String,
         _ paths: MeshPaths
@@ -25,10 +25,11 @@ package enum VolumeRecovery {
         }
     }
 
-    /// Accepts the group's blocked volumes in their current state, so that the service starts with them.
+    /// Unblocks the group's blocked volumes by accepting their current content, so that the service starts with that content.
     package static func acceptBlockedVolumes(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
         try acceptCurrentData(group, .held, on: group.home, hosts.runner.paths)
-        // Update the order if it still names an earlier machine with this host name, which would block the next new volume.
+        // Update the deployment order if it still has the ID of an earlier machine that had this host name. The stale ID would
+        // block the next new volume.
         let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
         if hosts.scope == .domain, hosts.mayOperate(group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
@@ -61,7 +62,8 @@ package enum VolumeRecovery {
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
-    /// The services that mount a volume and that a restore needn't stop, because they are stopped or wait for a blocked volume.
+    /// Returns the services that mount `volume` but needn't be stopped for a restore. These services are already stopped, or are
+    /// waiting for a blocked volume.
     static func idleServices(mounting volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws
         -> [String]
     {
@@ -104,8 +106,8 @@ package enum VolumeRecovery {
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
-    /// Throws while the project is moving between hosts. A backup has the whole project's data, but only the services on one host
-    /// would use the restored data.
+    /// Throws while the project is moving between hosts. A backup has the whole project's data, but during a move only the
+    /// services on one of the hosts would use the restored data.
     static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try groupWithLiveHome(volume, paths), hosts.mayOperate(group) else {
             return
@@ -125,9 +127,10 @@ package enum VolumeRecovery {
             fix: "try again in a minute")
     }
 
-    /// Makes the service continue from its newest copy, on the host that stores the copy. The former home host sets its volumes aside.
+    /// Moves the service to the host that stores the newest copy of its volumes, and continues from that copy. The former home
+    /// host sets its volumes aside (keeps them under other names).
     ///
-    /// - Returns: that host and the copy's record.
+    /// - Returns: the new home host and the copy's record.
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
@@ -164,9 +167,10 @@ package enum VolumeRecovery {
         return (copy.host, held)
     }
 
-    /// Makes the service use the volumes that this host has just restored, moving it here if possible.
+    /// Makes the service use the volumes that this host has just restored. Moves the service to this host if possible.
     ///
-    /// - Returns: messages for the user, and false if a reachable home host continues to use its own data.
+    /// - Returns: `lines`, the messages for the user; and `isUsed`, which is false if a reachable home host continues to use its
+    ///   own data.
     package static func activateRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {

@@ -96,8 +96,8 @@ final class HTTP1Reader {
                 var letter: UnsafeRawBufferPointer = $0
                 parse(&letter)
             }
-            // llhttp may report the end of the target only at the following byte. In that case the replaced byte wasn't part of
-            // the target.
+            // llhttp may report that the request target has ended only when it sees the next byte. In that case, the byte that
+            // was replaced by `x` came after the target.
             if isTargetComplete { fail("the request line has a byte above 127 after its target") }
             guard event == .needsInput else { return event }
             target[target.count - 1] = input[0]

@@ -16,8 +16,8 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package enum RepairPolicy: Hashable, Sendable {
         /// Refuse to open the log, and change no file.
         case refuse
-        /// Keep the state up to the damage, because peers have the rest or the operator has requested it. Later files are renamed
-        /// to `damaged-…`.
+        /// Keep the records that precede the damage, and rename later files to `damaged-…`. Used if peers have the remaining
+        /// records, or at the operator's request.
         case keepPrefix
     }
 

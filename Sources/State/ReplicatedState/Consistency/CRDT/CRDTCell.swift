@@ -33,7 +33,8 @@ struct IncrementSum: Hashable, Sendable {
     var base: LocalDot
     var last: UInt64
     var total: UInt64
-    /// The counter of the last increment that a removal has covered, and the sum's total at that increment; 0 if nothing was removed.
+    /// `floor` is the counter of the last increment that has been removed, and `floorTotal` is the sum's total at that increment.
+    /// Both are 0 if nothing was removed.
     var floor: UInt64 = 0
     var floorTotal: UInt64 = 0
 
@@ -47,9 +48,10 @@ struct CausalContext {
     /// The indices of the replica that made the change, and of the replica that applies it.
     var actor: Int
     var own: Int
-    /// Whether this replica made the change itself, in which case the context covers everything.
+    /// Whether this replica made the change itself. If so, the change has seen everything that this replica holds.
     var isLocal = false
-    /// The state of each sum as the change's origin had observed it, keyed by the sum's first change. The sum may have grown since.
+    /// The state of each increment sum as seen by the replica that made the change. The key is the dot (id) of the sum's first
+    /// change. The sum may have grown since.
     var resets: [LocalDot: (last: UInt64, total: UInt64)] = [:]
 
     func covers(_ dot: LocalDot) -> Bool {
@@ -104,8 +106,8 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
         }
     }
 
-    /// Returns the sums that contribute to the visible value: those that add to the winning value, and those whose base value no
-    /// longer exists.
+    /// Returns the increment sums that count toward the value that clients see. A sum counts if its base is the winning value, or
+    /// if its base value no longer exists.
     func contributingSums(_ replicas: ReplicaTable) -> [IncrementSum] {
         guard case .many(let parts) = self, !parts.sums.isEmpty else { return [] }
         let shown = winningRegister(replicas)?.dot ?? .none
@@ -152,15 +154,15 @@ extension CRDTCell {
         self = CRDTCell(parts)
     }
 
-    /// Returns what remains of a sum after a removal, or nil if nothing needs to be retained.
+    /// Returns the increment sum without the increments that the removal had seen, or nil if the whole sum can be dropped.
     private static func remainingSum(_ sum: IncrementSum, afterRemoving context: CausalContext)
         -> IncrementSum?
     {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
-            // A fully removed sum can be dropped if it belongs to the removing replica or to this replica, because that owner
-            // then begins a new sum.
+            // A fully removed sum can be dropped if its owner is the removing replica or this replica. In both cases the owner
+            // knows of the removal, and begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
             return begins ? nil : sum.fullyRemoved
         }
@@ -183,7 +185,8 @@ extension CRDTCell {
         } else {
             var sum = IncrementSum(start: start, base: base, last: dot.counter, total: total)
             if start != dot {
-                // The sum's earlier increments have been removed on this replica, so exclude them from its value.
+                // This increment continues a sum whose earlier increments this replica has removed. Exclude those increments from
+                // the sum's value.
                 sum.floor = dot.counter - 1
                 sum.floorTotal = increment.before
             }

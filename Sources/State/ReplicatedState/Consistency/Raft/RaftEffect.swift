@@ -11,11 +11,11 @@ package enum RaftEffect: Hashable, Sendable {
     case becameLeader(term: UInt64)
     /// This replica now follows the given leader, which is nil if no leader is known.
     case becameFollower(RaftNodeID?)
-    /// Run this request, then call `propose` with its ID before any other call, whatever the outcome.
+    /// Run this request. Whether or not it succeeds, the next call to `RaftCore` must be `propose` with the request's ID.
     case execute(RaftRequestID, [UInt8])
     /// A request passed to `submit` was committed, with this answer.
     case answered(number: UInt64, [UInt8])
-    /// These reads may run on the committed state now.
+    /// The reads with these IDs may now run on the committed state.
     case readable([UInt64])
     /// After performing all other effects, call `provideSnapshot` with the committed state, because a follower needs compacted entries.
     case snapshotWanted
@@ -49,7 +49,7 @@ package enum RaftTestDefect: CaseIterable, DefectKind {
     case runsTwice
     /// Defect: reads are confirmed by a heartbeat round that was sent before they arrived.
     case reusesRound
-    /// Defect: a read attempt reuses the previous attempt's number, so that an old reply confirms it.
+    /// Defect: a read-index attempt reuses the previous attempt's number, so that a stale reply confirms the new attempt.
     case reusesContext
     /// Defect: a new leader supplies a read index before it has committed an entry of its own term.
     case readsBeforeStart
@@ -73,7 +73,7 @@ package enum RaftTestDefect: CaseIterable, DefectKind {
     case renewsSnapshots
     /// Defect: the witness counts toward commits while both replicas are voters.
     case countsWitness
-    /// Defect: the witness doesn't record the log position that it acknowledges.
+    /// Defect: the witness (a voter without data) acknowledges a log position without recording that position.
     case forgetsMark
     /// Defect: a leader doesn't step down when a majority stops responding.
     case leadsForever
