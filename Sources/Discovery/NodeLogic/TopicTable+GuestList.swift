@@ -14,7 +14,8 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.arrived(guest))) }
     }
 
-    /// Updates a guest's instances, omitting those that it may not run. Neighbours are told only once the guest has sent its version.
+    /// Updates the list of a guest's instances, omitting workloads that the guest may not run. Neighbouring nodes are notified
+    /// only after the guest has reported its `version`.
     mutating func updateGuestListing(
         _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
     ) {
@@ -24,8 +25,8 @@ extension TopicTable {
         if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
     }
 
-    /// Derives a guest's instances from the tombstones that it has left with this host. This is for guests built from commit
-    /// `fbf1f80b`, which send no instance list.
+    /// Derives a guest's instances from the tombstones (exit notices signed in advance) that the guest has left with this host.
+    /// This is for guests built from commit `fbf1f80b`, which send no instance list.
     mutating func deriveGuestInstanceList(of link: Neighbour, effects: inout [Effect]) {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
@@ -51,7 +52,8 @@ extension TopicTable {
 
     mutating func updateGuestList(_ message: GuestMessage, from neighbour: Neighbour) {
         switch message {
-        // Allow twice the guest limit, because a host at its limit also lists the guests that have just left.
+        // Accept up to twice the guest limit from a neighbour, because a host that is at the limit also lists guests that have
+        // just left.
         case .arrived(var guest) where neighbours[neighbour]?.guests.count ?? 0 < 2 * capacity.guests:
             guest.host = neighbours[neighbour]?.host ?? ""
             neighbours[neighbour]?.guests[guest.issuerKeyID] = guest

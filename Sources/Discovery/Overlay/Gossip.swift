@@ -47,7 +47,7 @@ package struct Gossip: Sendable {
         /// Whether new updates are pushed to this neighbour immediately, rather than listed in digests.
         var isPushedTo: Bool
         var faults = 0
-        /// The number of times that the neighbour lacked a requested update that it had offered, since that last counted as a fault.
+        /// How often the neighbour has failed to supply an update that it had offered, since such failures last counted as a fault.
         var lacks = 0
         /// The number of control messages from this neighbour in the current second.
         var words: UInt16 = 0
@@ -85,8 +85,8 @@ package struct Gossip: Sendable {
     var nextGraft = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
-    /// Whether updates other than renewals are pushed to all neighbours immediately, instead of along the tree. Intended for
-    /// domains of a few hundred nodes, which have few updates.
+    /// Whether updates are pushed to all neighbours immediately, instead of along the broadcast tree. Renewals of known data are
+    /// exempt. Intended for domains of a few hundred nodes, which have few updates.
     private let hurries: Bool
     /// Whether gossip saves traffic by sending only digests to some neighbours.
     package private(set) var isSparing: Bool
@@ -185,13 +185,14 @@ package struct Gossip: Sendable {
         let origin = sender.flatMap { neighbourIndex(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
-            // Cancel one of the sender's faults, but only if the update was requested from it.
+            // Decrement the sender's fault count, but only if this node requested the update from that sender.
             if let asked = gaps[gap].asked, asked == origin { peers[asked]?.cancelOneFault() }
             gaps.remove(at: gap)
         }
         if let origin {
             knownBy |= 1 << UInt64(origin)
-            // Push to the sender too, so that tree links carry updates in both directions and the tree has no dead ends.
+            // Also push future updates to the sender, so that the broadcast tree's connections carry updates in both directions
+            // and the tree has no dead ends.
             if isSparing, pushedNeighbourCount < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
                 peers[origin]?.isPushedTo = true
             }
@@ -219,7 +220,8 @@ package struct Gossip: Sendable {
     /// Offers an update again, for neighbours that weren't interested before.
     package mutating func offerUpdateAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
-            // Clear the update's ring buffer entry, so that it counts as new. The entry stays blank until a later update reuses it.
+            // Clear the update's ring buffer entry, so that the update counts as new. The entry stays blank until a later update
+            // reuses it.
             ids[index] = 0
             updates[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }
@@ -241,7 +243,8 @@ package struct Gossip: Sendable {
     package mutating func handleDuplicate(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
         guard let position = neighbourIndex(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
-            // If this node was missing the update, stop asking for it, because it has turned out to be obsolete.
+            // If the update is on this node's list of missing updates, stop requesting it, because the update has turned out to
+            // be obsolete.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
             if gaps[gap].asked == position { peers[position]?.cancelOneFault() }
             let knownBy = gaps.remove(at: gap).holders

@@ -1,8 +1,8 @@
 // Populates a new volume with the image's files at its mount point, preserving ownership.
 //
 // If the image has nothing at that path, the volume is marked *blank*, and the next image that mounts the volume populates it.
-// Otherwise, if a workload that only reads the volume started before a database, the database would get a directory that it can't
-// write to.
+// This matters when a workload that only reads the volume starts before a database. Without the mark, the database would get a
+// directory that it can't write to.
 
 import CLinuxShims
 import Glibc
@@ -28,7 +28,8 @@ enum VolumeSeeding {
         let parent = String(directory[..<end])
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
-        // The temporary directory gets this name while its files are moved into a blank volume, so that other launches can wait for it.
+        // The temporary directory is renamed to this path while its files are moved into a blank (unpopulated) volume. Other
+        // launches can then find the directory and wait for the move to end.
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
         if Directories.exists(directory), place < 0 || !isMarkedUnpopulated(directory) {
             return waitForUnlock(of: moving)

@@ -51,7 +51,8 @@ struct RunFileStatus {
         return isOwn ? .workload : .other
     }
 
-    /// Returns whether the file is open for writing although no workload process has it open. Must be called in init.
+    /// Returns whether a process outside the workload has the file open for writing, while no workload process has it open. Must
+    /// be called in the init process.
     func hasOtherWriter(_ name: [CChar], in directory: Int32) -> Bool {
         guard isRegular,
             case let file = openat(directory, name, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC), file >= 0
@@ -115,16 +116,17 @@ struct AtomicEntryEditor {
 
     enum LinkResult {
         case linked
-        /// The name has a different inode than expected, or has just disappeared. Nothing was linked.
+        /// The target entry has an unexpected inode, or has just disappeared. Nothing was linked.
         case taken
         /// The entry can't be linked, for example because it is a directory or a mount point.
         case impossible
     }
 
-    /// Hard-links `name` from `source` into `target`. In `target`, the name must be missing or have the expected inode.
+    /// Hard-links the entry `name` from the directory `source` into the directory `target`. An existing entry in `target` is
+    /// replaced only if it has the expected inode.
     ///
-    /// - Parameter isBeingOpened: whether the entry to replace is being opened. If so, it isn't moved to the staging path, where
-    ///   its open would bypass `RunOpenInterceptor`.
+    /// - Parameter isBeingOpened: whether a process is opening the existing entry. If so, the entry isn't moved to the staging
+    ///   path, because an open at that path would bypass `RunOpenInterceptor`.
     func link(
         _ name: [CChar], from source: Int32, to target: Int32, expecting inode: UInt64?,
         isBeingOpened: Bool = false,

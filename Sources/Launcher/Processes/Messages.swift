@@ -3,10 +3,10 @@
 import Primitives
 import Workloads
 
-/// A message from the builder process to the launcher.
+/// A message to the launcher from the builder, the short-lived process that creates the network namespaces.
 enum NamespaceBuilderMessage: Equatable {
-    /// The networks are ready. Carries descriptors for the workload's namespace, the mesh-side namespace (veth only) and the TAP
-    /// (if any).
+    /// The network namespaces are ready. The message carries descriptors for the workload's namespace, the mesh-side namespace
+    /// (only with the `veth` datapath) and the TAP device (if any).
     case network(SidecarNetworkSetup)
     /// Carries a netlink socket of the mesh-side network namespace, used to queue the workload's connection attempts there.
     case dials
@@ -18,7 +18,8 @@ enum NamespaceBuilderMessage: Equatable {
 
 /// A message to the launcher from init, or from the workload's process before its exec.
 enum InitMessage: Equatable {
-    /// The workload's process is ready to exec. That process sends this itself, so that the kernel tells the launcher its PID.
+    /// The workload's process is ready to exec. The process sends this message itself, so that the kernel reports the process's
+    /// PID to the launcher.
     case prepared
     case failed(String)
     case notExecuted(code: Int32)
@@ -33,9 +34,9 @@ enum InitCommand: Equatable {
     case forward(signal: Int32, value: Int64?)
     /// The terminal has hung up, and only the launcher received the signal, because it is the session leader.
     case hangUp(signal: Int32)
-    /// Carries the connection of a client that is authorized to start programs in the workload.
+    /// Serve a client that is authorized to start programs in the workload. The message carries the client's connection.
     case serve
-    /// Update the workload's mounts, because the launcher has recreated files that are mounted there.
+    /// Update the workload's mounts, because the launcher has recreated files that the workload mounts.
     case followHost
 }
 

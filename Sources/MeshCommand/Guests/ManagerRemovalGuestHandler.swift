@@ -1,13 +1,14 @@
-// Handles the effect of removing a manager on guests.
+// Handles the effect of removing a manager on guests (containers that have joined with a guest token).
 //
 // Theory of operation
 //
-//   The manager held the secrets of the tokens that it created, so the policy revokes those tokens unless the user chooses to
-//   keep them. Kept tokens are listed in the signed statement that retires the manager's root.
+//   The removed manager held the secrets of the guest tokens that it created, so the policy revokes those tokens unless the user
+//   chooses to keep them. Kept tokens are listed in the signed statement that retires the manager's root key.
 //
-//   That root has also signed certificates for guests of other tokens. Those guests renew at another manager once the policy
-//   revokes this one, and the removal waits for them before it retires the root. The keys of guests that haven't renewed stay
-//   valid only with `--keep-guests`, because a thief of the manager could have connected such a guest.
+//   That root key has also signed certificates for guests that joined with other tokens. Once the policy revokes the removed
+//   manager, those guests renew their certificates at another manager. The removal waits for the renewals before it retires the
+//   root key. The keys of guests that haven't renewed stay valid only with `--keep-guests`, because someone who stole the manager
+//   could have connected such a guest.
 
 import Glibc
 import HostClient
@@ -26,7 +27,7 @@ struct ManagerRemovalGuestHandler {
     private let tokens: [SharedGuestToken]
     /// The tokens created by the removed manager that may still have guests.
     private let own: [SharedGuestToken]
-    /// The tokens of other lost managers, whose guests can't verify the takeover.
+    /// The guest tokens of other lost managers. The guests of these tokens can't verify that a new manager has taken over.
     private let stranded: [SharedGuestToken]
     private let guests: [KnownGuest]
     private let roots: [[UInt8]]
@@ -34,8 +35,8 @@ struct ManagerRemovalGuestHandler {
     private var late: [KnownGuest] = []
 
     private static let renewalTimeout: Int = 10_000
-    /// The maximum number of guest keys to keep. These keys share limited space in the trust bundle with the IDs kept by earlier
-    /// removals.
+    /// The maximum number of guest keys that stay valid after the removal. These keys share limited space in the trust bundle
+    /// with the IDs that earlier removals kept valid.
     private static let keptGuestsMaximum: Int = 64
 
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
@@ -68,7 +69,7 @@ struct ManagerRemovalGuestHandler {
     /// The IDs of the tokens that the policy has to revoke.
     var revokedIDs: [[UInt8]] { keeps ? [] : (own + stranded).map(\.terms.id) }
 
-    /// The guests that the removed manager certified with a token that it never shared with other hosts.
+    /// The guests whose certificate the removed manager signed, and whose guest token that manager never shared with other hosts.
     private var guestsOfUnsharedTokens: [KnownGuest] {
         guests.filter { guest in
             roots.contains(guest.rootKeyID) && !tokens.contains { $0.terms.id == guest.tokenID }
@@ -103,8 +104,8 @@ struct ManagerRemovalGuestHandler {
         let staying: Set<[UInt8]> = Set(tokens.map(\.terms.id)).subtracting(revokedIDs)
         let ownIDs: Set<[UInt8]> = Set(own.map(\.terms.id))
         func needsRenewal(_ guest: KnownGuest) -> Bool {
-            // A host on an earlier release doesn't report its guests' roots. In that case, assume the usual one: the root of the
-            // manager that created the token.
+            // A host on an earlier release doesn't report which root key signed a guest's certificate. In that case, assume the
+            // root key of the manager that created the guest's token, which is the usual signer.
             staying.contains(guest.tokenID)
                 && (guest.rootKeyID.isEmpty
                     ? ownIDs.contains(guest.tokenID) : roots.contains(guest.rootKeyID))
@@ -130,13 +131,14 @@ struct ManagerRemovalGuestHandler {
                     "waiting up to 10 s for guests to renew their certificates at another manager\n")
             }
             seen = GuestInstance.knownGuests(paths, includingStranded: true)
-            // The sleep also gives a renewed guest's sidecars time to present the new certificate to their peers.
+            // Besides pacing this loop, the sleep gives a renewed guest's sidecars time to present the new certificate to their peers.
             usleep(500_000)
         }
         late = pending.values.sorted { $0.name < $1.name }
     }
 
-    /// Returns the token and key IDs that stay valid, for the statement that retires the manager's root.
+    /// Returns the IDs of the guest tokens and guest keys that stay valid. The signed statement that retires the manager's root
+    /// key lists these IDs.
     func idsToKeepValid(limit room: Int) -> [[UInt8]] {
         guard keeps else { return [] }
         let keys: [[UInt8]] = (late + guestsOfUnsharedTokens).prefix(Self.keptGuestsMaximum).map(
@@ -144,7 +146,7 @@ struct ManagerRemovalGuestHandler {
         return Array((own.map(\.termsID) + keys).prefix(room))
     }
 
-    /// The manager's tokens, for the command's JSON output.
+    /// The guest tokens that the removed manager created, for the command's JSON output.
     var json: JSON? {
         guard !own.isEmpty else { return nil }
         return .list(

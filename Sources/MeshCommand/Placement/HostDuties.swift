@@ -92,7 +92,7 @@ extension HostStatusLookup {
         -> CommandOutput
     {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        // This change also readmits a host that was declared off while it was only unreachable.
+        // Setting the status also readmits a host that was declared powered off when it was merely unreachable.
         try HostStatusLookup.requireKnownHost(name, hosts)
         try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {

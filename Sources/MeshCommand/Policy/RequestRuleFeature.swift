@@ -7,8 +7,8 @@ import Workloads
 /// A capability that hosts and sidecars need in order to enforce the policy's HTTP request rules.
 enum RequestRuleFeature {
     case policyRules
-    /// Support for a flow's origin, and for the extended rule syntax (wildcard segments and extension methods). Both came with
-    /// the same release.
+    /// Support for a flow's origin, which is needed to restrict outside clients that arrive through the gateway or a site. Also
+    /// covers the extended rule syntax (wildcard segments and extension methods), which came with the same release.
     case origins
 
     /// Names the other hosts that lack the feature.

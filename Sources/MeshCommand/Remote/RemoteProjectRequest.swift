@@ -53,8 +53,8 @@ struct RemoteProjectRequest {
         guard code == 0 else { throw ExitCode(ExitCodes.composeAdjustedExitCode(code)) }
     }
 
-    /// Sends the request and the files, and returns the command's exit code and output. Returns nil if the host has release
-    /// 0.3.0, in which case nothing was sent.
+    /// Sends the request and the project's files, and returns the remote command's exit code and output. Returns nil, without
+    /// sending anything, if the host runs release 0.3.0.
     func sendRequestAndFiles() throws -> (exitCode: Int32, output: [UInt8])? {
         var sent: Result<Void, any Error>?
         let found: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(

@@ -45,20 +45,20 @@ struct RotationOptions: ParsableArguments {
         return root
     }
 
-    /// Checks a rotation stage against the local workloads. With `--root`, no workload is checked, because the stage then changes
-    /// only that directory.
+    /// Checks a stage of a root key rotation against this host's workloads. With `--root DIRECTORY`, no workload is checked,
+    /// because the stage then changes only the files in that directory.
     func dryRun(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
         try rehearsal.preflightReport(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
-    /// Re-signs the policy and the deployment orders whose keys aren't certified by one of `roots`, because the other roots will
-    /// be removed.
+    /// Signs the policy and the deployment orders again if their signing keys aren't certified by one of `roots`. All other root
+    /// certificates will be removed.
     func signAgain(under roots: [Certificate]) throws {
         guard let files = try TrustFiles(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
         }
-        // Certify this host's own keys again with the new root.
+        // Certify this host's operator key and policy key again with the new root key.
         if let key = try OperatorKey.loadOrCreate(paths), isEnding(key.certificate) {
             let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
             _ = try OperatorKey.create(
@@ -123,8 +123,8 @@ struct DryRunOptions: ParsableArguments {
     func renewCertificatesAndReport(
         _ instances: [Instance], stage: String, summary what: String, _ bundle: TrustBundle
     ) throws(CommandError) -> CommandOutput {
-        // Contact the node so that it notices the new trust bundle. Without workloads, it would otherwise do so only when the
-        // next one starts.
+        // Contact the node process so that it notices the new trust bundle. On a host without workloads, the node would otherwise
+        // notice the bundle only when the next workload starts.
         if let node = try NodeQuery(paths) {
             node.send(.status)
             _ = node.receive(within: 5)

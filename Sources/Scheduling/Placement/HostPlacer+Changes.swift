@@ -35,12 +35,12 @@ extension HostPlacer {
             let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.hasProvedStable) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
-            // Wait for an earlier instance slot that is unassigned, unless no host can accept it.
+            // If a lower-numbered instance has no assigned host, wait for that instance, unless no host can accept it.
             return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
         }
     }
 
-    /// Whether it is this host's turn to update a per-host workload. All hosts compute the same order.
+    /// Whether it is this host's turn to update a workload that runs on every host. All hosts compute the same sequence of turns.
     private func isNextHostToUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: slot)
         return assignedHosts(of: slot).allSatisfy { host in
@@ -58,8 +58,8 @@ extension HostPlacer {
         }
     }
 
-    /// Returns whether an update would replace a working instance with a version that has failed somewhere and proved stable
-    /// nowhere. The failure is remembered even after the host that reported it is gone.
+    /// Returns whether an update would replace a working instance with a failed version. A version counts as failed if it has
+    /// failed on some host and hasn't proved stable on any. The failure is remembered even after the reporting host is gone.
     mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in

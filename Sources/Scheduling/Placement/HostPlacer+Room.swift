@@ -25,8 +25,8 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
-        // Accept the volume's home host even if it has lost the volume. The volume check before the start then blocks the
-        // instance, reports the recovery options and releases the lease.
+        // Accept the volume's home host even if that host has lost the volume. The volume check that precedes the start then
+        // blocks the instance, reports the recovery options and releases the failover lease.
         guard !spec.checksVolumesBeforeStart(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {

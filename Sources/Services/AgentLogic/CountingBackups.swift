@@ -24,7 +24,8 @@ extension VolumeRecord {
 
 extension VolumeRecord.BackupStatus {
     /// Returns this status if its backups were made at the configured destination with the configured key, and otherwise an empty
-    /// status. A host that may not run the service can't decrypt the location, and so trusts the home host's status.
+    /// status. A host that isn't allowed to run the service can't decrypt the backup location, and so trusts the status that the
+    /// home host reports.
     package func resetUnlessMatching(_ settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()
@@ -34,7 +35,8 @@ extension VolumeRecord.BackupStatus {
 }
 
 extension VolumeGroup {
-    /// The backup settings of all members that have any. The first determines the destination and the key for all volumes.
+    /// The backup settings of each workload in the group that has such settings. The first element determines the destination and
+    /// the encryption key for all volumes.
     package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 
     /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
@@ -42,7 +44,7 @@ extension VolumeGroup {
         backups.first.flatMap { record?.backups.resetUnlessMatching($0).time } ?? 0
     }
 
-    /// Like `lastBackupTime`, but includes the backups that a previous home host has made.
+    /// Like `lastBackupTime`, but also counts backups made by a host that previously was the volume's home.
     func lastRestorableBackupTime(of record: VolumeRecord?) -> UInt64 {
         backups.first.flatMap { record?.backups.resetUnlessMatching($0) }.map { max($0.time, $0.formerTime) }
             ?? 0

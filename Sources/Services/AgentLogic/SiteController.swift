@@ -16,7 +16,7 @@ package struct SiteController {
 
     package init() {}
 
-    /// Discards the cached check results, because another build of the server may judge differently.
+    /// Discards the cached results of config checks, because another build of the web server may accept or reject different routes.
     package mutating func clearCheckCache() { (refusals, accepted) = ([:], []) }
 
     /// Returns the plan without the routes that the server rejects.
@@ -29,8 +29,8 @@ package struct SiteController {
         refusals = refusals.filter { ids.contains($0.key) }
         let new: [SitePlan.Route] = plan.routes.filter { !accepted.contains($0.id) && refusals[$0.id] == nil }
         if !new.isEmpty, let reason = refusal(SitePlan(new)) {
-            // Blame the routes only if an empty plan passes, because a check that always fails, as on a full disk, says nothing
-            // about them.
+            // Search for rejected routes only if an empty plan passes the check. A check that always fails, as on a full disk,
+            // says nothing about the routes.
             if refusal(SitePlan([])) == nil { bisectRejectedRoutes(new[...], for: reason, refusal) }
         } else {
             accepted.formUnion(new.map(\.id))
@@ -67,7 +67,8 @@ package struct SiteController {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
         var blocked: [ServicePort: ConfigurationError] = [:]
         for port in wanted {
-            // Claims from an earlier release have no timestamp. The web server then keeps a port that it already has open.
+            // A site's claim to a port has no timestamp if an earlier release made the claim. In that case, the web server keeps
+            // the port if it already has the port open.
             let isEarlier: Bool = plan.routes.contains {
                 $0.ports.contains(port) && $0.claimTime(of: .sitePort(port)) == 0
             }
@@ -84,9 +85,9 @@ package struct SiteController {
         return (wanted.filter { blocked[$0] == nil }, blocked)
     }
 
-    /// Records that the server has loaded this plan. The server finishes open requests under the previous plan.
+    /// Records that the web server has loaded this plan. Requests that are already open finish under the previous plan.
     ///
-    /// - Returns: the backend ports whose connections must be cut, because some of their clients may no longer be allowed.
+    /// - Returns: the backend ports whose connections must be closed, because the new plan may no longer allow some of the clients.
     package mutating func recordLoadedPlan(_ plan: SitePlan) -> [WorkloadConfiguration.CallRule] {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
@@ -99,8 +100,8 @@ package struct SiteController {
                             && $0.site.addressClaim(forName: name) == former.site.addressClaim(forName: name)
                             && $0.site.admitsAllClients(of: former.site)
                     }
-                    // Consider only new routes of the same project, because another project's access restriction is no reason to
-                    // terminate this one's requests.
+                    // Consider only new routes of the same project as `former`. An access restriction in another project is no
+                    // reason to terminate this project's requests.
                     return !stays
                         || fresh.contains {
                             $0.workload.namespace == former.workload.namespace && $0.site.names.contains(name)

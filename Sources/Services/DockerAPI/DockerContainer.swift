@@ -43,7 +43,8 @@ struct DockerContainer: Equatable {
     var project: String { slot.workload.namespace }
     var network: String { project + "_default" }
 
-    /// The container's ID. It changes with the labels, as in Docker, because proxies reread labels only when a container starts.
+    /// The container's ID. As in Docker, the ID changes when the labels change. This is needed because proxies reread labels only
+    /// when a container starts.
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
@@ -57,8 +58,9 @@ struct DockerContainer: Equatable {
         all.filter { $0.slot.workload == slot.workload && $0.host == host }
     }
 
-    /// Returns whether the program is still the same run as in `former`. For another host, either an unchanged version or an
-    /// unchanged start time suffices: a new config changes only the version, and a new runner only the start time.
+    /// Returns whether this container and `former` describe the same run of the program. For an instance on another host, either
+    /// an unchanged spec version or an unchanged start time suffices. A new config changes only the spec version, and a new
+    /// runner process changes only the start time.
     func isSameRun(_ former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1

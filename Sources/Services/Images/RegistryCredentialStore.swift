@@ -34,7 +34,7 @@ package struct RegistryCredentialStore {
 
     private static func repositoryKey(_ name: ImageName) -> String { "\(name.registry)/\(name.repository)" }
 
-    /// The repositories whose tags managed workloads follow.
+    /// The image repositories that managed workloads watch for automatic updates (`update:`).
     private var followedRepositories: Set<String> {
         Set(
             StoredOrders.specs(in: paths).values.filter(\.placement.update.isSet).flatMap(\.imageNames).map(
@@ -49,8 +49,9 @@ package struct RegistryCredentialStore {
         RegistryLogin(encoded: entries[RegistryCredentialStore.repositoryKey(name)]?["login"])
     }
 
-    /// Returns the proxy and certificate variables to use. Each group comes from `own`, or from `kept` if `own` has none of its
-    /// variables, as may happen under sudo, cron or ssh.
+    /// Returns the proxy and certificate variables to use. Each of the `variableGroups` comes from the current environment
+    /// (`own`). If the environment sets no variable of a group, as may happen under sudo, cron or ssh, the group comes from the
+    /// stored values (`kept`).
     static func mergedProxyVariables(current own: [String: String], stored kept: [String: String]) -> [String:
         String]
     {
@@ -101,7 +102,8 @@ package struct RegistryCredentialStore {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? updateEntries { entries in
             guard !entries.isEmpty else { return }
-            // Check the lock before reading the orders, so that the orders of an apply that has just finished are seen.
+            // Check the lock before reading the deployment orders, so that the orders include those of a `mesh apply` that has
+            // just finished.
             let lock: SnapshotFile? = try? SnapshotFile(paths.registryAccessLockFile, O_RDONLY)
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =

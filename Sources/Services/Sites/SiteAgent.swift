@@ -1,11 +1,14 @@
-// The per-host process that manages HTTPS sites. The host agent (`HostAgent`) keeps it running while any deployment order has a site.
+// The per-host process that manages HTTPS sites. The host agent (`HostAgent`) keeps this process running while any deployment
+// order has a site.
 //
 // Theory of operation
 //
-//   The site agent derives a `SitePlan` from the current orders, and `SiteController` decides which of its sites to serve. These
-//   sites and the `SiteRecordStore` determine the config of Caddy, which runs as the workload `mesh/sites`. The site agent exchanges
-//   keys and certificates with the other hosts (`SiteExchangeScheduler`), and takes turns with them at obtaining certificates
-//   (`CertificateRenewalScheduler`). Caddy continues to serve while the site agent is down.
+//   The site agent derives a `SitePlan` from the current deployment orders, and `SiteController` decides which of the plan's
+//   sites to serve. These sites and the `SiteRecordStore` determine the config of the web server Caddy, which runs as the
+//   workload `mesh/sites`. Caddy continues to serve while the site agent is down.
+//
+//   The site agent exchanges keys and certificates with the other hosts (`SiteExchangeScheduler`). The hosts take turns at
+//   obtaining certificates (`CertificateRenewalScheduler`).
 
 import AgentLogic
 import Glibc
@@ -62,13 +65,15 @@ package final class SiteAgent {
                 guard let runner = try RunnerClient(paths) else {
                     throw CommandError("mesh-runner isn't running", fix: "see mesh ps")
                 }
-                // Also reread the orders every 30 seconds, because on a full disk their files don't change.
+                // Also reread the deployment orders every 30 seconds, because on a full disk an order can change without its file
+                // changing.
                 if stamps.first != seen.first || now >= plansAt {
                     try readOrders(runner)
                     plansAt = now + 30_000
                 }
                 try reconcile(runner, at: now)
-                // Check only hourly if there are no sites, because the agent's queries would keep an idle runner alive.
+                // Check only hourly if there are no sites, because the site agent's queries would keep an idle runner process
+                // from exiting.
                 let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : checkInterval(at: now)
                 seen = stamps
                 nextCheckAt = now + pause
@@ -133,8 +138,8 @@ package final class SiteAgent {
         let plan: SitePlan = server.removingRejectedSites(self.plan)
         try server.reconcile(plan, store, runner, at: now)
         if others != nil {
-            // Order certificates only if some host is serving, because an unanswered challenge counts against the authority's
-            // rate limit.
+            // Request certificates only if some host is serving the sites, because an unanswered ACME challenge counts against
+            // the certificate authority's rate limit.
             let isServed = server.problem == nil || peers.peerStatuses.values.contains { $0.problem.isEmpty }
             renewal.startDueTasks(
                 plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)

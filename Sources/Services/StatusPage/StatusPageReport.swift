@@ -1,4 +1,5 @@
-// The reports that the status page can request. Each is the JSON of the command of that name; `requests` is part of `mesh top`.
+// The reports that the status page can request. Each report is the JSON output of the `mesh` command of the same name, except
+// `requests`, which is part of `mesh top`.
 
 import HostClient
 import HostSupport

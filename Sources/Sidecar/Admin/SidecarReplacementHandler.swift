@@ -70,7 +70,8 @@ final class SidecarReplacementHandler {
     private func drainAndStop() {
         driver.dials.handOverListeners()
         driver.ports.stopAccepting()
-        // Only a strongly consistent replica announces that it is leaving. An eventually consistent one restarts under the same name.
+        // Announce the departure only for a strongly consistent state replica. An eventually consistent replica restarts under
+        // the same name.
         if driver.replica.isStrong { driver.replica.announceDeparture() }
         func isQuiet() -> Bool {
             driver.router.flows.isEmpty && driver.router.closingCount == 0
@@ -86,7 +87,8 @@ final class SidecarReplacementHandler {
         driver.admin.closeAndForgetSocket()
         driver.launcher.send(.handsOver)
         let deadline = NIODeadline.now() + Self.gatewayDrainDuration
-        // Wait a second first, because the most recently accepted clients may not have reached this event loop yet.
+        // Wait a second before checking for remaining clients, because the most recently accepted clients may not have reached
+        // this event loop yet.
         driver.loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
             waitForCondition(
                 until: deadline, every: .seconds(1),

@@ -121,8 +121,8 @@ final class InspectedHTTPPorts {
         driver.core.requestPermissions(for: subject, at: .current())
     }
 
-    /// Sends the HTTP process any request rules that have changed, once per decision epoch. The channel is ordered, so the new
-    /// rules apply to all later data.
+    /// Sends changed request rules to the HTTP process, once per `DecisionEpoch` (version of the authorization inputs). The
+    /// channel to that process preserves order, so the new rules apply to all data that is sent later.
     func sendChangedRequestGrants() {
         guard grantsEpoch != driver.core.decisionEpoch else { return }
         grantsEpoch = driver.core.decisionEpoch

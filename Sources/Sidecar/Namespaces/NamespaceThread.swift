@@ -1,19 +1,22 @@
-// The helper threads that create sockets inside the workload's network namespaces. The first one also reads the launcher's socket
-// and the kernel's connection refusals, and detects jumps of the wall clock.
+// The helper threads that create sockets inside the workload's network namespaces. The first thread also reads the launcher's
+// socket and the kernel's connection refusals, and detects jumps of the wall clock.
 //
 // Theory of operation
 //
 //   A socket permanently belongs to the network namespace of the thread that created it; bind, connect and listen work from any
-//   thread. The event loop must stay in the host's namespace, where peers are, and a non-root user can't re-enter that namespace
-//   after leaving it. So the first thread enters M (the mesh side), and a second one enters W (the workload's), if both exist.
-//   Each stays there, and so can drop the capability to switch namespaces. They maintain a pool of unbound sockets, which the
-//   event loop takes without blocking. Only if the pool is empty does it wait, for one socket(2) call.
+//   thread. The event loop must stay in the host's namespace to reach peers, and a non-root user can't re-enter that namespace
+//   after leaving it. So helper threads enter the other namespaces. If both exist, the first thread enters the mesh-side
+//   namespace (M), and a second thread enters the workload's namespace (W). Each thread stays in its namespace, and so can drop
+//   the capability to switch namespaces.
+//
+//   The threads maintain a pool of unbound sockets, which the event loop takes without blocking. The event loop waits only if the
+//   pool is empty, and then for one socket(2) call.
 //
 //          launcher's socket ──┐
 //       requests to refill ────┼── poll ── messages and clock steps go to the event loop
 //            clock timer ──────┘          sockets go into the pool
 //
-//   All shared state is in `stock`, protected by its lock.
+//   All shared state is in the socket pool `stock`, and is protected by the pool's lock.
 
 import CLinuxShims
 import Glibc
@@ -49,8 +52,8 @@ enum NamespaceEvent: Sendable {
     /// From now on, the kernel's refusals of the workload's connections are reported with `dialsRefused`.
     case seesRefusedDials
     case dialsRefused([RefusedConnection])
-    /// The workload's connection attempts and datagrams that found no listener. The kernel holds each until the sidecar sends
-    /// `SidecarMessage.goOn`.
+    /// Connection attempts and datagrams that the workload sent to a port without a listener. The kernel holds each packet until
+    /// the sidecar sends `SidecarMessage.goOn`.
     case dialsHeld([QueuedPacket])
     /// Packets that the kernel has queued in the workload's namespace until `SidecarMessage.verdict`.
     case packetsHeld([QueuedPacket])
@@ -104,8 +107,8 @@ final class NamespaceThread: Sendable {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].isReady, hasClockJumped(clock) { report(.clockStepped) }
-            // Report refusals before launcher messages, because a refused program may have exited, and the launcher's message
-            // then stops the sidecar.
+            // Report refused connections before reading launcher messages. The program may have exited after a refusal, in which
+            // case the launcher's message stops the sidecar.
             if sources[5].isReady, sources[5].descriptor >= 0 {
                 report(.dialsRefused(RefusedConnectionReader.readRefusals(sources[5].descriptor)))
             }
@@ -251,10 +254,11 @@ private enum SocketMaker {
                 Socket.set(.transparent, on: descriptor)
             }
             Socket.set(.noDelay, on: descriptor)
-            // Allow address reuse, because a delivery may use a source port whose previous connection is in TIME_WAIT.
+            // Allow address reuse, because a connection to the workload may use a source port whose previous connection is in
+            // TIME_WAIT.
             Socket.set(.reuseAddress, on: descriptor)
-            // Allow port reuse, because an inbound connection's source port may also have a listener here, if the peer serves
-            // that port.
+            // Allow port reuse, because the source port of an inbound connection may also have a listener in this namespace. That
+            // happens if the calling peer serves the same port.
             if kind.use == .streams { Socket.set(.socketLevel(SO_REUSEPORT), on: descriptor) }
             Socket.set(.bindAddressNoPort, on: descriptor)
             Socket.set(.urgentInline, on: descriptor)
@@ -280,8 +284,8 @@ private final class SocketPool: @unchecked Sendable {
     private let workload = WakeupPipe()
     private let lock = ThreadLock()
     private var sockets: [SocketKind: [Int32]] = [:]
-    /// The target pool size for each kind. A kind is added on first use. For TCP and UDP, the target doubles, up to a limit,
-    /// whenever half of the sockets have been taken.
+    /// The number of sockets to keep in the pool, for each socket kind. A kind is added on first use. For TCP and UDP, the number
+    /// doubles, up to a limit, whenever half of the sockets have been taken.
     private var levels: [SocketKind: Int] = [:]
     private var failures: [SocketKind: SystemError] = [:]
     private var opened = false
@@ -362,7 +366,8 @@ private final class SocketPool: @unchecked Sendable {
         }
     }
 
-    /// Returns the kind below its target that has the fewest sockets, because the event loop may be waiting for an empty kind.
+    /// Among the socket kinds that are below their target pool size, returns the kind with the fewest sockets. That kind is
+    /// refilled first, because the event loop may be waiting for a kind that has run out.
     private func mostDepletedKind(_ location: SocketKind.Location) -> SocketKind? {
         var best: (kind: SocketKind, count: Int)?
         for (kind, level) in levels where kind.location == location {

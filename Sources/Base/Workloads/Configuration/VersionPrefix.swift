@@ -17,7 +17,8 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
         self.label = label
     }
 
-    /// Parses a version of any length from a certificate or a rule. If it yields no label, the text is used unchanged.
+    /// Parses a version of any length from a certificate or a rule. If the text can't be converted to a DNS label, it is used
+    /// unchanged.
     package init(stated text: String) { label = VersionPrefix.dnsLabel(of: text) ?? text }
 
     private static func dnsLabel(of text: String) -> String? {

@@ -27,8 +27,8 @@ extension SidecarCore {
         requestPortScan()
     }
 
-    /// Whether this server's certificate lacks its service topic. This happens if the workload served no ports when the
-    /// certificate was issued.
+    /// Whether the workload is a server whose certificate doesn't grant its service's discovery topic. This happens if the
+    /// workload served no ports when the certificate was issued.
     private var certificateLacksServiceTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
         return !credential.certificate.topics.contains(TopicName.service(configuration.workload))

@@ -9,7 +9,7 @@ extension SidecarCore {
     /// An action for the I/O layer to perform. Effects are performed in order: `persistAddresses` completes before any later
     /// effect, and a `record` is handed off before a later `cut` or `closeLink`.
     package enum Effect {
-        /// Send the node this sidecar's announcements, and the tombstone to publish if the sidecar dies.
+        /// Send the node this sidecar's announcements, and the tombstone (signed exit notice) to publish if the sidecar dies.
         case register(announcements: [[UInt8]], certificates: [[UInt8]], tombstone: [UInt8])
         case withdraw(tombstone: [UInt8])
         case subscribe(TopicID)
@@ -19,10 +19,10 @@ extension SidecarCore {
         case persistAddresses([UInt8])
         /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyHead)
-        /// Store this signed policy, to be passed back as `Input.policy` at the next start. Conflicting policies of the same
-        /// epoch are all kept.
+        /// Store this signed policy, to be passed back as `Input.policy` at the next start. If different policies have the same
+        /// epoch (version number), all of them are kept.
         case persistPolicy([UInt8])
-        /// Send a policy message to the node. Any reply arrives as `Input.nodePolicy`.
+        /// Send a policy message to the host's node process. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
         case answer(DNSQueryID, NameServiceAnswer)
         /// Resolve a name that `egress` permits with the host's resolver, and reply with `lookedUp`.
@@ -31,8 +31,9 @@ extension SidecarCore {
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, DialTarget)
-        /// Ask an unreachable instance to connect back to this sidecar. Send the request from `makeCallbackRequest`, and start a
-        /// handshake on the inbound connection that presents the request's number.
+        /// Ask an instance that this sidecar can't reach to connect to this sidecar instead. Send the request that
+        /// `makeCallbackRequest` builds. When an inbound connection presents that request's number, start a handshake on the
+        /// connection.
         indirect case askForCall(LinkID, DialTarget)
         /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
         case callBack(CallbackID, [Endpoint])
@@ -43,14 +44,14 @@ extension SidecarCore {
         /// Open a stream but hold the flow's data back, so that another instance can be tried. Reply with
         /// `streamOpened` or `offerFailed`.
         case offerStream(FlowHandle, LinkID, FlowOpenRequest, FlowPermit)
-        /// Start copying, because the instance has accepted the offered flow.
+        /// Start copying the data of a flow that `offerStream` held back, because the callee instance has accepted the flow.
         case joinStream(FlowHandle)
         indirect case balancing(BalancingEffect)
         /// Connect to the workload's port from `source`, a peer's virtual address, or from `localSource` if
         /// the service listens only on 127.0.0.1. Reply with `delivered` or `deliveryFailed`.
         case deliver(
             FlowHandle, source: Endpoint, localSource: Endpoint, ServicePort, FlowPermit)
-        /// Like `deliver`, for an outside client whose address a gateway has forwarded.
+        /// Like `deliver`, but for a client outside the mesh. A gateway sidecar has forwarded the client's address.
         case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
         /// Close a flow immediately and reset the workload's socket. The core has already notified the peer.
         case cut(FlowHandle, CloseReason)
@@ -67,7 +68,7 @@ extension SidecarCore {
         case findPorts
         /// Check whether the workload listens on the port, without connecting to it.
         case probe(ServicePort)
-        /// Send `portsSeen` after the results of all earlier `findPorts` and `probe` effects.
+        /// Reply with `portsSeen` once the results of all earlier `findPorts` and `probe` effects have been reported.
         case sayWhenSeen(LinkID)
         /// Let a connection attempt that was paused by `dialHeld` proceed. The attempt is refused unless a listener now exists for it.
         case releaseDial(HeldDialID)

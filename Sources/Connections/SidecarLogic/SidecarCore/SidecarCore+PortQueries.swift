@@ -1,14 +1,16 @@
-// Port queries, for the workload's connections and datagrams that find no listener.
+// Port queries: asking a callee for its open ports when the workload's connection attempt or datagram finds no listener.
 //
 // Theory of operation
 //
-//   A callee's verdicts may be stale: its program may have just opened a port and advertised it over an
-//   existing connection. So the shell holds the dial while each instance is queried for its current ports:
+//   A callee's verdicts (per-port access decisions) may be stale: its program may have just opened a port and advertised it over
+//   an existing connection. So the I/O layer pauses the attempt while each of the callee's instances is queried for its current
+//   ports:
 //
 //     dialHeld ──▶ numbered CALLS to each ──▶ matching VERDICTS from each ──▶ listeners ──▶ releaseDial
 //
-//   Only one query per callee is in flight. Later dials wait for the next query, since an instance may
-//   already have scanned. Earlier releases reply twice, without the number: before and after their scan.
+//   Only one query per callee is in flight. Later attempts wait for the next query, because an instance may already have scanned
+//   its ports for the current query. Sidecars of earlier releases reply twice, before and after their port scan, and omit the
+//   query's number.
 
 import Identity
 import Primitives
@@ -24,11 +26,11 @@ extension SidecarCore {
             var port: ServicePort
         }
 
-        /// The dials that wait for the query in flight.
+        /// The paused attempts that wait for the port query in flight.
         var asked: [PausedAttempt] = []
-        /// The dials that wait for the next query.
+        /// The paused attempts that wait for the next port query.
         var next: [PausedAttempt] = []
-        /// The sessions that have yet to reply.
+        /// The sessions to the callee's instances that haven't replied to the port query yet.
         var awaited: Set<LinkID> = []
         var question: UInt64 = 0
     }
@@ -76,8 +78,8 @@ extension SidecarCore {
 
     /// Asks a callee instance for its current ports.
     ///
-    /// Release 0.1.0 closes the session on a numbered query, so its peers get a plain CALLS frame. Such a peer is recognized by
-    /// not having reported a trust bundle.
+    /// A sidecar of release 0.1.0 closes the session if it receives a numbered query, so it is sent a plain CALLS frame instead.
+    /// A peer that hasn't reported a trust bundle is treated as such a sidecar.
     ///
     /// - Parameter question: the query's number, or 0 if any reply is sufficient.
     mutating func sendPortQuery(_ id: LinkID, _ interest: CalledPorts, _ question: UInt64) {
@@ -107,7 +109,7 @@ extension SidecarCore {
         finishPortQuery(name)
     }
 
-    /// Releases the held dials whose port has a listener.
+    /// Resumes the current query's paused connection attempts whose destination port now has a listener.
     private mutating func releaseDialsWithListener(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let heard: [HeldDialID] = callee.held.asked.filter {
@@ -128,7 +130,7 @@ extension SidecarCore {
         startPortQuery(name)
     }
 
-    /// Releases all held dials to a callee that was removed from `calls`.
+    /// Resumes all paused connection attempts to a callee that was removed from the config's `calls`.
     mutating func releasePausedDials(to callee: Callee) {
         for dial in callee.held.asked + callee.held.next { effects.append(.releaseDial(dial.id)) }
     }

@@ -8,7 +8,8 @@ struct EgressAllowListKey: Hashable, Sendable {
     var endpoint: IPv4Endpoint
     var flowProtocol: FlowProtocol
 
-    /// The period in which new flows may be opened. If `until` is nil, it lasts as long as the configuration lists the address.
+    /// The period in which an allow-list entry permits new flows. If `until` is nil, the period lasts as long as the
+    /// configuration lists the address.
     struct ValidityPeriod: Sendable {
         var until: MonotonicTime?
 
@@ -25,7 +26,7 @@ struct EgressFlow: Sendable {
     var numbers = TCPSequenceState()
     /// Whether the flow's permission was revoked. The flow then passes no data, and remains only until libslirp closes its socket.
     var isRevoked = false
-    /// The port to which the original request was sent, if this flow carries replies from a different port.
+    /// If the remote host replies from a different port, as in TFTP, the port to which the workload sent its original request.
     var askedPort: UInt16?
 }
 
@@ -40,8 +41,8 @@ extension StackGate {
         let allowance = EgressAllowListKey(endpoint: endpoint, flowProtocol: flowProtocol)
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
-        // An internal address must be listed literally in the config, and such a permission has no expiry. An expiry is accepted
-        // only to end an existing permission.
+        // A private, shared or link-local address must be listed literally in the config, and such a permission has no expiry. So
+        // accept an expiry for such an address only to end an existing permission.
         case .inward where until != nil && allowances[allowance] == nil: return false
         case .inward, .outward: break
         }
@@ -87,8 +88,8 @@ extension StackGate {
 
     package mutating func revokeEgress(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
-        // Ignore the address's current scope (this host, the local network or elsewhere), which may have changed since the flow
-        // was allowed.
+        // Match the range regardless of where the address is now (this host, the local network or elsewhere), because that may
+        // have changed since the flow was allowed.
         closeRevokedFlows(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
     }
 
@@ -168,8 +169,8 @@ extension StackGate {
             .udp, sourcePort: datagram.sourcePort,
             destination: IPv4Endpoint(packet.destination, datagram.destinationPort))
         if served.contains(flow.destination) {
-            // The destination is one of the host's DNS servers. The sidecar answers the query itself if `egress` doesn't allow
-            // the server, or if the name is under `.mesh`.
+            // The destination is one of the host's DNS servers. The sidecar answers the query itself if the `egress` rules don't
+            // allow that server, or if the queried name ends in `.mesh`.
             let data: [UInt8] = frame.copy(datagram.data)
             let mayLeave: Bool = egress[flow] != nil || isEgressAllowed(flow, at: now)
             if !mayLeave, !hasHeard { return effects.append(.hearSidecar) }
@@ -234,7 +235,7 @@ extension StackGate {
             associationCount -= 1
             forgetContactedUDPPort(flow)
         }
-        // A revoked flow was reported when it was revoked.
+        // Don't report the close of a revoked flow, because the close was already reported at the revocation.
         if !state.isRevoked { reportEgressClose(flow, state, end, at: now, effects: &effects) }
     }
 
@@ -275,9 +276,9 @@ extension StackGate {
         case replace([UInt8])
     }
 
-    /// Returns the verdict on a frame that libslirp sends to the workload.
+    /// Decides whether to pass, drop, replace or answer a frame that libslirp sends to the workload.
     ///
-    /// - Parameter isAtEnd: whether a connection's socket has received a FIN after the given byte count (modulo 2³²).
+    /// - Parameter isAtEnd: returns whether a connection's socket has received a FIN after the given byte count (modulo 2³²).
     package mutating func filterSlirpFrame(
         _ frame: RawSpan, at now: MonotonicTime, isAtEnd: (StackFlow, UInt32) -> Bool
     ) -> FrameVerdict {
@@ -315,7 +316,8 @@ extension StackGate {
         return filterDatagram(frame, fragment.source, fragment.payload, at: now)
     }
 
-    /// Passes a datagram only if its sender is a host that the workload has sent to. libslirp's socket would accept any sender.
+    /// Passes an inbound datagram only if the workload has already sent to the sender's address. libslirp's socket would accept
+    /// datagrams from any sender.
     private mutating func filterDatagram(
         _ frame: RawSpan, _ source: IPv4Address, _ payload: Range<Int>, at now: MonotonicTime
     ) -> FrameVerdict {

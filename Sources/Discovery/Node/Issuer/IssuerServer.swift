@@ -65,7 +65,8 @@ final class IssuerServer: ServerConnectionDelegate {
         guard source.isGuest, let socket, socket.connectionCount == 0 else { return }
         let lastNumber: UInt64 = socket.lastNumber
         idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
-            // Exit only if no client has connected in the meantime, and the next issuer can restore the processes' rights from the log.
+            // Exit only if no client has connected since the exit was scheduled, and if the next issuer can restore each
+            // process's names and grants from the saved log.
             guard socket.lastNumber == lastNumber, file.isUpToDate,
                 processes.values.allSatisfy({ $0.startTime > 0 })
             else { return }
@@ -151,7 +152,7 @@ final class IssuerServer: ServerConnectionDelegate {
         return answer
     }
 
-    /// Reloads the policy and saves its head to disk, without waiting for the next certificate request.
+    /// Reloads the policy and saves its head (epoch and hash) to disk, without waiting for the next certificate request.
     private func reloadPolicyHead() {
         let now = Now.current()
         do {
@@ -192,8 +193,8 @@ final class IssuerServer: ServerConnectionDelegate {
         -> IssuerPolicy.Process
     {
         let processID = connection.peer.processID
-        // A watched process that hasn't exited is uniquely identified by its PID. The exception is 0, which stands for any
-        // process that is invisible to this one.
+        // A PID uniquely identifies a watched process that hasn't exited. The exception is PID 0, which stands for any process
+        // that the issuer can't see.
         if processID != 0, let token = tokens[processID], let known = processes[token] {
             return known.process
         }
@@ -235,8 +236,8 @@ final class IssuerServer: ServerConnectionDelegate {
     private func restoreSavedRights() {
         for rights in file.read() {
             let process = try? startWatchingProcess(mesh_pidfd_open(rights.processID), rights.processID)
-            // Check the start time after pidfd_open: if the PID still belongs to the saved process, so does the pidfd. Otherwise
-            // an unrelated process is watched, which gets no rights.
+            // Check the start time after pidfd_open. If the PID still belongs to the saved process, the pidfd refers to that
+            // process too. Otherwise the PID was reused, and the unrelated process is watched but gets no rights.
             guard let process, ProcessStartTime.clockTicksSinceBoot(of: rights.processID) == rights.startTime
             else {
                 continue

@@ -34,8 +34,8 @@ extension DomainHosts {
         }
     }
 
-    /// Returns whether a host that has just joined has no final answer yet. Such a host sends its first status late, and then
-    /// briefly lacks the key to decrypt the order.
+    /// Returns whether `answers` lacks a final placement report from a host that has just joined. Such a host sends its first
+    /// status late, and then briefly lacks the key to decrypt the deployment order.
     func isAwaitingNewHostReport(_ answers: [HostPlacementReport]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         return recentlyJoinedHosts().contains { !heard.contains($0) }
@@ -48,7 +48,8 @@ extension DomainHosts {
         let givenUp = try placedWorkloads().formerStatuses.map(\.host)
         let known = KnownHosts.savedHostsOrEmpty(runner.paths)
         return silent.filter { host in
-            // A host's first announcement lists the workload names that it may run. The domain's first host lists only `*/*`.
+            // A host's first announcement lists the workload names that the host may run. The host that created the domain lists
+            // only `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
                 && (names.allSatisfy { $0 == .everything } || DomainHosts.canJoinDeployments(running: names))

@@ -158,7 +158,8 @@ extension ComposeServiceParser {
             throw value.errorAtLocation("unknown mode \(mode)", fix: "use replicated or global")
         }
         if let condition = try value["restart_policy"]?["condition"]?.requireString("condition") {
-            // Also accept the values of `restart`, because existing files use them here.
+            // Also accept the values of the service-level `restart` key, because existing compose files use those values as a
+            // `condition`.
             let restart =
                 condition == "any" ? .always : try? ConfigurationGrammar.parseRestartPolicy(condition)
             guard let restart else {

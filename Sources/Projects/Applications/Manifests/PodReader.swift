@@ -24,7 +24,7 @@ package struct PodReader {
     /// The name that Kubernetes would give the Pod.
     let podName: String
     @Boxed package var workload: ComposeWorkload
-    /// The programs for the Pod's `containers`, if the Pod has more than one container, counting init containers.
+    /// A program for each entry of the Pod's `containers`. Used if the Pod has more than one container, counting init containers.
     var programs: [WorkloadProgram] = []
     /// The programs for the Pod's init containers, in order.
     var firstPrograms: [WorkloadProgram] = []

@@ -1,8 +1,8 @@
 // Names the volumes that hold the data of bind mounts.
 //
-// The name is derived from the mount's path relative to the project, so every checkout yields the same name. Different services
-// of one project may also be defined in several directories, each with its own `./data`. The later mount then gets its service's
-// name as a suffix.
+// The name is derived from the mount's path relative to the project, so every checkout yields the same name. Services of one
+// project may be defined in different directories, each with its own `./data`, which would yield the same name too. The volume of
+// the later mount then gets its service's name as a suffix.
 
 import Identity
 import Primitives
@@ -67,13 +67,14 @@ struct BindVolumeNaming {
         let own: [Root] =
             ordered + storedServiceSuffixedRoots(in: directory).filter { !orderedPaths.contains($0.path) }
         let ownPaths = Set(own.map(\.path))
-        // Also adopt the mounts of services applied from another checkout, so that a renamed service keeps its data.
+        // Also include the bind mounts of services that were deployed from another checkout, so that a renamed service keeps its data.
         let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
             inCheckout(bind).flatMap {
                 ownPaths.contains($0.path) || holdsDifferentData(bind, from: $0.path) ? nil : $0
             }
         }
-        // Also include each mount at its original path, because an absolute path refers to the same data in every checkout.
+        // Also include each mount at the path with which it was deployed, because an absolute path refers to the same data in
+        // every checkout.
         return own + inherited + binds.map(\.root) + storedRootsOfOtherDirectories(excluding: directory)
     }
 
@@ -120,7 +121,8 @@ struct BindVolumeNaming {
         }
     }
 
-    /// Returns the stored volumes with a service suffix that belong to the applied services, even if their orders no longer exist.
+    /// Returns the stored volumes of the services being applied whose names have a service-name suffix. The volumes are found
+    /// even if the services' deployment orders no longer exist.
     private func storedServiceSuffixedRoots(in directory: String) -> [Root] {
         bindPaths(in: directory).compactMap { spec, path in
             let expected: String = spec.qualifiedName(
@@ -128,7 +130,8 @@ struct BindVolumeNaming {
             let prefix: String =
                 spec.qualifiedName(ofVolume: BindVolumeNaming.defaultVolumeName(of: path, in: directory))
                 + "-"
-            // Also match other suffixes by directory, because the service may have been renamed since its volume was created.
+            // Otherwise accept a volume with another service's suffix if it is for the same directory, because the service may
+            // have been renamed since its volume was created.
             let title: String? =
                 surroundings.storedVolumes.contains(expected)
                 ? expected
@@ -141,8 +144,8 @@ struct BindVolumeNaming {
         }
     }
 
-    /// Returns whether `bind` holds different data than `path`: its volume has a service suffix, or it belongs to a file in
-    /// another directory on this host.
+    /// Returns whether `bind` holds different data than `path`. That is the case if the bind's volume name has a service suffix,
+    /// or if the bind comes from a project file in another directory on this host.
     private func holdsDifferentData(_ bind: DeployedBindMount, from path: String) -> Bool {
         guard bind.key.map(BindVolumeNaming.volumeName) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
@@ -159,8 +162,8 @@ struct BindVolumeNaming {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
     }
 
-    /// Recovers the project-relative path from the volume's name, because an order may keep the paths of an earlier checkout.
-    /// Returns nil if no parent directory yields that name.
+    /// Recovers a bind mount's project-relative path from its volume's name, because a deployment order may keep the paths of an
+    /// earlier checkout. Tries each parent directory as the project directory, and returns nil if none yields the volume's name.
     private static func checkoutIndependentPath(of root: Root) -> String? {
         var directory: String = root.path
         while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {

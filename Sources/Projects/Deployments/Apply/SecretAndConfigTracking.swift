@@ -56,7 +56,7 @@ package enum SecretAndConfigTracking {
         }
         let former = Set(specs.flatMap(places))
         guard !former.isEmpty else { return }
-        // Use `unlink`, which doesn't remove a directory. A directory of the same name would be a user's data.
+        // Use `unlink`, which doesn't remove directories. A directory at the secret's path would be a user's data.
         for place in former.subtracting(StoredOrders.specs(in: paths).values.flatMap(places)) {
             unlink(place)
         }

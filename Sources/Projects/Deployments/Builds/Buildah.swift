@@ -66,9 +66,9 @@ struct Buildah {
         return "\(directory)/\(name)"
     }
 
-    /// Copies one of mesh's images into buildah's store.
+    /// Copies an image from mesh's image store into buildah's store.
     ///
-    /// - Returns: the image's id in that store.
+    /// - Returns: the image's id in buildah's store.
     func importImage(_ image: StoredImage) throws(CommandError) -> String {
         // Import through a symbolic link, because buildah names the image after its path, which must not contain capitals or colons.
         let link = "mesh-base-\(image.hash.prefix(12))"

@@ -21,8 +21,8 @@ package struct BlockedEditAdvice {
         "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))"
     }
 
-    /// The command that moves the data back to the user's directory. Nil on a standalone host, or unless the mount has a required
-    /// origin directory on this host.
+    /// The command that moves the data back to the user's directory. Nil on a standalone host. Also nil unless the mount's origin
+    /// (the directory in which its data started) is on this host and isn't optional.
     private var moveBackCommand: String? {
         guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil

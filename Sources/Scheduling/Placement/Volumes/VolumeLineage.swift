@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   A volume's name doesn't identify its data, because a disk may be empty or rolled back to an image. So a volume has a random
-//   ID, and its home host creates a new point (version) for everything that it sends. The point's epoch and number decide which
-//   copy of the volume is used. The history decides which copy may be overwritten: only an ancestor. Numbers alone can't
-//   establish that, because the numbers of a rolled-back disk catch up.
+//   A volume's name doesn't identify its data, because a disk may be empty or rolled back to a disk image. So a volume has a
+//   random ID, and its home host creates a new version (`point`) for everything that it sends. A version's epoch and number
+//   decide which copy of the volume is used. The history decides which copy may be overwritten: only a copy that is an ancestor
+//   of the new content. Version numbers alone can't prove ancestry, because a rolled-back disk reaches the same numbers again.
 
 import Primitives
 
@@ -23,7 +23,8 @@ package struct VolumeVersion: Hashable, Sendable {
     package func isOlder(than other: VolumeVersion) -> Bool { (epoch, number) < (other.epoch, other.number) }
 }
 
-/// The value of the extended attribute on a volume's root, which ties the directory to its record.
+/// The value of the extended attribute on a volume's root directory. The value ties the directory to the volume's lineage
+/// (history) record.
 package struct VolumeIdentityMarker: Hashable, Sendable {
     package static let attribute = "user.mesh.volume"
 
@@ -37,10 +38,10 @@ package struct VolumeIdentityMarker: Hashable, Sendable {
 }
 
 package struct VolumeLineage: Hashable, Sendable {
-    /// The points (versions) of the volume that another host may have.
+    /// The versions of the volume that another host may have.
     package struct HostCopyHistory: Hashable, Sendable {
         package var confirmed: VolumeVersion?
-        /// The points most recently offered to the host. Any of them may have arrived even if no confirmation came back.
+        /// The versions most recently offered to the host. Any of these versions may have arrived even if no confirmation came back.
         package var offered: [VolumeVersion] = []
 
         var points: [VolumeVersion] { (confirmed.map { [$0] } ?? []) + offered }
@@ -60,8 +61,8 @@ package struct VolumeLineage: Hashable, Sendable {
     /// Returns whether this content equals `other`, or was derived from it by writes.
     package func descends(from other: VolumeLineage) -> Bool {
         guard id == other.id else { return false }
-        // Also require `other` to be the lower version. A snapshot's history may include later versions, because PostgreSQL's log
-        // continues to be sent during a transfer.
+        // Also require `other` to be the older version. A snapshot's history may include versions newer than the snapshot,
+        // because PostgreSQL's write-ahead log continues to be sent during a transfer.
         return point == other.point
             || other.point.isOlder(than: point) && history.values.contains { $0.points.contains(other.point) }
     }
@@ -70,7 +71,7 @@ package struct VolumeLineage: Hashable, Sendable {
         point = VolumeVersion(epoch: max(epoch, point.epoch), number: point.number + 1, nonce: nonce)
     }
 
-    /// Records that a point is offered to `host`. The lineage must be saved to disk before the offer is sent.
+    /// Records that a volume version is offered to `host`. The caller must save this lineage to disk before sending the offer.
     package mutating func recordOfferedVersion(_ offered: VolumeVersion, to host: String) {
         var holder: HostCopyHistory = history[host] ?? HostCopyHistory()
         holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))
@@ -86,7 +87,7 @@ package struct VolumeLineage: Hashable, Sendable {
         }
     }
 
-    /// Records that `host` has confirmed storing the point `held` on its disk.
+    /// Records that `host` has confirmed storing the volume version `held` on its disk.
     package mutating func recordConfirmedVersion(_ held: VolumeVersion, by host: String) {
         guard let holder = history[host], holder.confirmed?.isOlder(than: held) != false else { return }
         history[host]?.confirmed = held
@@ -94,8 +95,8 @@ package struct VolumeLineage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The number of offered volume versions that are remembered per host. If a host's version is no longer remembered, its copy
-    /// is kept under another name instead of being overwritten.
+    /// The number of offered volume versions that are remembered per host. If a host's copy has a version that is no longer
+    /// remembered, that copy is kept under another name instead of being overwritten.
     package static let lineageOffersMaximum = 4
     package static let lineageHoldersMaximum = 16
 }

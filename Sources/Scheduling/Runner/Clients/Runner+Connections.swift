@@ -1,4 +1,5 @@
-// The connections of `mesh`, of the agent, and of the relay to the hosts' shared state.
+// The runner's client connections: from the `mesh` command, from the host agent, and from `StoreRelay`, which connects the runner
+// to the hosts' shared state store.
 
 import Glibc
 import Identity
@@ -13,8 +14,8 @@ extension Runner {
         guard let requests = client.readRequests(), requests.allSatisfy({ handleRequest($0, &client, token) })
         else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // The host agent is one of the watchers, and its exit raises no other event. So record a change when a watcher or the
-            // store's relay disconnects.
+            // Record a change when a watching client or the `StoreRelay` disconnects. The host agent is a watching client, and
+            // the agent's exit raises no other event.
             if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
@@ -46,12 +47,13 @@ extension Runner {
                         fix: "try again later"))
         case .stage, .stageFormer:
             client.staged.append(request)
-            // The limit allows a current and a previous order for each workload, and two more for its port relay.
+            // Allow four staged deployment orders per workload: a current and a previous order, and two more for the workload's
+            // port relay.
             return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
             history.setRequestAuthor(socket: client.socket)
-            // Notify the watchers now, because the response may show a state that changes again within this iteration of the
-            // event loop.
+            // Notify the watching clients right after responding. The response may show a runner state that changes again within
+            // this iteration of the event loop.
             defer { clients.notifyWatchers(of: watchedState) }
             guard request == .commit || request == .own(.commit) else {
                 return client.send(response(to: request))

@@ -68,6 +68,6 @@ struct OrderFileStore {
 }
 
 extension Limits {
-    /// The interval between two attempts to write an order.
+    /// The interval between two attempts to write a deployment order to disk.
     static let savingDuration = MonotonicTime.Duration.seconds(2)
 }

@@ -47,7 +47,7 @@ extension Runner {
         if process != nil { volumeUses.recordUse(known.spec.volumes, at: WallTime.current()) }
         if process == nil { history.recordVanishedInstance(name) }
         let end = process == nil ? files.storedExitStatus(of: name.workload) : nil
-        // Don't restart instances that the domain had placed here, because another host may be running them by now.
+        // Don't restart instances that domain-wide scheduling had placed on this host, because another host may be running them by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
@@ -64,7 +64,7 @@ extension Runner {
         for order in orders {
             switch order {
             case .start(let name): startInstance(name)
-            // A draining launcher has no program to stop, and `LauncherWatcher` applies the stop timeout.
+            // Don't signal a draining launcher. Such a launcher has no program to stop, and `LauncherWatcher` applies the stop timeout.
             case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
@@ -157,7 +157,7 @@ extension Runner {
             end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
         reopenJobRunIfInterrupted(end, of: name)
         performSupervisorActions(supervisor.recordExit(name, end, at: MonotonicTime.current()))
-        // Store the final exit status, so that the next runner doesn't restart the instance either.
+        // The instance won't be restarted. Store its final exit status, so that a later runner process doesn't restart it either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.forInstance(name.number).recordExitStatus(isLate ? SIGKILL : status, of: name.workload)
         }

@@ -1,6 +1,6 @@
-// This host's state for the leases of all services with `takeover` (automatic failover): the on-disk records and the message queues.
+// This host's lease records on disk and its lease message queues, for all services with `takeover` (automatic failover).
 //
-// Lease messages are sent on the heartbeat channel, where hosts of earlier releases ignore them.
+// Lease messages are sent on the heartbeat channel. Hosts of earlier releases ignore these messages.
 
 import Glibc
 import Identity
@@ -21,9 +21,10 @@ struct FailoverLeaseSet {
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether orders have changed since the leases were last renewed.
     var isOutdated = false
-    /// The volumes whose use is blocked on this host. This host doesn't take part in their leases, so that another host takes over.
+    /// The volumes whose use is blocked on this host. This host doesn't take part in the failover leases for these volumes, so
+    /// that another host takes over.
     var heldVolumes: Set<String> = []
-    /// When to try again after a record couldn't be written.
+    /// When to retry after a lease record couldn't be written to disk.
     private var savesAt = MonotonicTime(nanoseconds: 0)
     private var outbox: [CBOR] = []
     fileprivate var inbox: [(name: WorkloadName, message: LeaseMessage)] = []
@@ -108,9 +109,9 @@ struct FailoverLeaseSet {
 }
 
 extension PlacementContext {
-    /// Answers the other hosts, and renews this host's leases.
+    /// Answers the other hosts' lease messages, and renews this host's failover leases.
     ///
-    /// - Parameter running: the workloads that have a process here.
+    /// - Parameter running: the workloads that have a process on this host.
     func renewLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
         let steps: [(name: WorkloadName, message: LeaseMessage?)] =
             leases.inbox.map { ($0.name, $0.message) }
@@ -155,8 +156,8 @@ extension PlacementContext {
         }
         for voter in record.voters.hosts where voter != host {
             if let status = others.first(where: { $0.host == voter }) {
-                // If the first home host runs an earlier release, it never votes, so treat it as powered off. This is safe
-                // because the placer waits until that host's programs have exited.
+                // If the service's first home host runs an earlier release, that host never votes on leases, so treat it as
+                // powered off. This is safe because the placer waits until that host's programs have exited.
                 if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
             } else if case .host(_, PlacementOrder.removedDuty, _)? =
                 orders[PlacementOrder.storeKey(ofHost: voter)]?.order.subject

@@ -58,8 +58,8 @@ struct HostEligibilityCheck {
         return nil
     }
 
-    /// Returns a reason to run the workload on another host: its volumes don't pin it, but are all on that one host. Returns nil
-    /// if placement rules or required paths might keep the workload off that host.
+    /// Returns a reason to run the workload elsewhere if its volumes don't pin it to a host, but are all on one other host.
+    /// Returns nil if placement rules or required paths might keep the workload off that other host.
     private func unpinnedVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
@@ -86,8 +86,8 @@ struct HostEligibilityCheck {
                 return "\(origin.path) does not exist"
             }
         }
-        // Refuse an order that has lost its mounts. A host of an earlier release drops them when it signs an order, and the paths
-        // in the config may no longer hold the data.
+        // Refuse a deployment order whose list of mounts is missing. A host of an earlier release drops that list when it signs
+        // an order, and the paths in the config may no longer hold the data.
         guard spec.mounts.isEmpty, !spec.volumes.isEmpty,
             let named = spec.decodedConfiguration?.namedVolumes(),
             spec.volumes.contains(where: {
@@ -97,8 +97,9 @@ struct HostEligibilityCheck {
         return "a host with an older release signed the deployment order without its mounts; apply it again"
     }
 
-    /// Returns a reason if the order refers to a previous machine with this host's name, so that the workload would start with an
-    /// empty volume. This is for orders of release 0.2.0, which don't identify their machine. `VolumeStartCheck` checks later orders.
+    /// Returns a reason not to start if the deployment order refers to a previous machine with this host's name. The workload
+    /// would then start with an empty volume. This check is for orders of release 0.2.0, which don't identify the machine.
+    /// `VolumeStartCheck` handles orders of later releases.
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
@@ -116,8 +117,8 @@ struct HostEligibilityCheck {
         {
             return true
         }
-        // Also compare with the time of joining. The removal order alone isn't enough, because any later order for this host's
-        // labels or scheduling status replaces it.
+        // Also compare with the time at which this host joined. The order that removed the previous machine isn't enough, because
+        // any later order for this host's labels or scheduling status replaces that order.
         let file = FileBytes.read(
             paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
         guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {

@@ -25,7 +25,7 @@ extension PlacementContext {
         if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "the host runs a local workload with the same name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
-        // A volume counts as present from the first start of its workload.
+        // Report a volume as present on this host from the first start of its workload.
         for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {
             facts.volumes.formUnion(entry.spec.volumes)
         }
@@ -90,8 +90,8 @@ extension PlacementContext {
         return certificate.contents.names.map(\.description)
     }
 
-    /// Reads this host's lineage records (the history of its volumes' data) into its status. Also tells the leases which volumes
-    /// are blocked here, so that this host gives up their leases.
+    /// Copies this host's lineage records (the history of each volume's data) into the host status. Also tells `leases` which
+    /// volumes are blocked on this host, so that this host gives up the failover leases for those volumes.
     func refreshVolumeLineages() {
         let lineages: [String: VolumeLineageRecord] = VolumeUsageTimes.readLineageRecords(paths)
         guard lineages != facts.details.lineages else { return }
@@ -101,8 +101,8 @@ extension PlacementContext {
         if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
     }
 
-    /// Returns the home hosts of the volumes that a spec uses without being pinned to them (untied volumes), according to other
-    /// workloads' orders.
+    /// Returns the home hosts of each volume that `spec` uses but that doesn't pin the workload to a host. The home hosts come
+    /// from the deployment orders of other workloads that use the volume.
     func homeHostsOfUnpinnedVolumes(of spec: WorkloadSpec) -> [String: Set<String>] {
         let owners = works.values.filter {
             !$0.homeHost.isEmpty && $0.workload.namespace == spec.workload.namespace
@@ -128,8 +128,8 @@ extension PlacementContext {
 
     // MARK: Project files, which the agent fetches (`ProjectArchiveTransfer`)
 
-    /// Returns whether this host mounts the user's original project directory. Once that directory is removed, this host too uses
-    /// the files captured by `mesh apply`.
+    /// Returns whether this host mounts the user's original project directory. If that directory is removed, this host falls back
+    /// to the files captured by `mesh apply`, like the other hosts.
     func hasOriginalProjectDirectory(_ files: ArchivedProjectDirectory) -> Bool {
         files.host == host && !FileBytes.entryNames(inDirectory: files.path).isEmpty
     }

@@ -1,5 +1,5 @@
-// Delays the first start of the domain's servers after a boot. The disk may have been restored from an older backup, and its
-// orders would then admit callers and requests that have since been withdrawn.
+// After a boot, delays the first start of server workloads that are deployed to the domain. The disk may have been restored from
+// an older backup, whose deployment orders would admit callers and requests that are no longer allowed.
 
 import Identity
 import Orders
@@ -8,12 +8,12 @@ import Primitives
 import Workloads
 
 struct PostBootStartDelay {
-    /// The held instances, which the runner found on disk at startup; nil before the first decision.
+    /// The instances whose start is delayed, which the runner found on disk at startup. Nil until the delay is first evaluated.
     private var slots: [Slot]?
-    /// When the hold ends; nil afterwards.
+    /// When the start delay ends; nil once it has ended.
     private(set) var end: MonotonicTime?
 
-    /// The maximum delay, after which a host that can't reach the domain starts with the orders that it has.
+    /// The maximum delay. After this time, a host that can't reach the domain starts the instances with its stored deployment orders.
     private static let waitMaximum: MonotonicTime.Duration = .seconds(10)
 
     mutating func blockedSlots(
@@ -29,7 +29,8 @@ struct PostBootStartDelay {
             end = slots == [] ? nil : now + PostBootStartDelay.waitMaximum
         }
         guard let due = end else { return [] }
-        // Wait a moment after the first heartbeat, because orders travel separately and may arrive later.
+        // Wait a moment after the first heartbeat from another host, because deployment orders are sent separately and may arrive
+        // later.
         if let placing, placing.isSynced(at: now), !placing.placer.hasReceivedNoHeartbeats {
             end = min(due, placing.placer.otherHostStatuses.isEmpty ? now : now + Limits.meetingDuration)
         }

@@ -1,4 +1,4 @@
-// Measures the instances of autoscaled workloads. The placer decides their number.
+// Measures the resource usage of autoscaled workloads' instances. `HostPlacer` decides how many instances run.
 
 import Orders
 import Placement

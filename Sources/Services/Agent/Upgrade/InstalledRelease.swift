@@ -17,7 +17,7 @@ struct InstalledRelease {
     let directory = ProgramSearch.ownDirectory
     /// The digests that the executables should have, on disk and in running processes.
     var wanted: [ReleaseFile: String]
-    /// The release's Debian package; nil if the release isn't a package, or if a 0.2.0 manager sent it.
+    /// The release's Debian package. Nil if the release isn't packaged, or if a manager running 0.2.0 sent the release.
     private let debianPackage: DebianPackage?
     let digests = FileDigestCache()
 
@@ -39,7 +39,7 @@ struct InstalledRelease {
     func filesToTransfer() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
         let isPackaged: Bool = DebianPackage.isOwnedByPackage(ReleaseFile.launcher.path(in: directory))
-        // The executables may be current while dpkg records another version or a failed installation.
+        // Even if the executables are current, dpkg's database may record another version or a failed installation.
         let isMisrecorded: Bool =
             isPackaged && geteuid() == 0 && debianPackage != nil && DebianPackage.installed != debianPackage
         guard !outdated.isEmpty || isMisrecorded else { return [] }
@@ -164,7 +164,8 @@ struct InstalledRelease {
         /// The outdated sidecars, in the order in which they are replaced.
         var sidecars: [ReplaceableSidecar] = []
         var needsNewNode = false
-        /// Whether the runner must be restarted, which also restarts its own workloads.
+        /// Whether the runner must be restarted. A restart also restarts the runner's internal workloads, such as the domain's
+        /// state store.
         var needsNewRunner = false
         var notes: [String] = []
 

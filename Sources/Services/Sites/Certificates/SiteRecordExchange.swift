@@ -20,9 +20,10 @@ package struct SiteRecordExchange {
         var ranks: [String: UInt64] = [:]
         var records: [SiteCredentialRecord] = []
         /// In a request, a digest of the sites that both hosts may serve. Before responding, the receiver waits up to 8 s until
-        /// its Caddy serves these sites with all stored records.
+        /// its web server (Caddy) serves these sites with all stored keys and certificates.
         var awaited = ""
-        /// In a response, whether the sender has lego installed. `problem` is the reason why the sender isn't serving its sites.
+        /// In a response, whether the sender has the ACME client `lego` installed. `problem` is the reason why the sender isn't
+        /// serving its sites.
         var hasLego = false
         var problem = ""
     }
@@ -32,7 +33,8 @@ package struct SiteRecordExchange {
     private let store: SiteRecordStore
     private let plan: SitePlan
     private let peer: HostPeer
-    /// The digest of the sites that both hosts may serve. Other sites are excluded because either host may be unable to read them.
+    /// The digest of the sites that both hosts may serve. Other sites are excluded, because one of the two hosts may be unable to
+    /// read those sites.
     private let commonDigest: String
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {
@@ -112,7 +114,8 @@ package struct SiteRecordExchange {
         switch record.kind {
         case .account, .authority:
             var open = record
-            // Lower the rank of the keyless copy, so that the full record replaces it if the host later gains more rights.
+            // Lower the rank (version number) of the copy without the key, so that the full record replaces the copy if the peer
+            // later gains more rights.
             (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
             return open
         case .certificate, .attempt:

@@ -1,8 +1,9 @@
-// Cleans up the writable layers of instances that have left this host. Volumes declared by their images are set aside. Data
-// outside volumes (`ContainerLayerData`) is also set aside if the workload continues elsewhere with the same image. The rest is removed.
+// Cleans up the writable layers of instances that have left this host. Image-declared volumes are set aside (kept under another
+// name). Data outside volumes (`ContainerLayerData`) is also set aside if the workload continues on another host with the same
+// image. Everything else is removed.
 //
-// The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a sweep is
-// interrupted or finds the disk full, the next sweep continues its work.
+// The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a cleanup is
+// interrupted or finds the disk full, the next cleanup continues the work.
 
 import AgentLogic
 import Applications
@@ -82,8 +83,8 @@ package enum OrphanedLayerCleanup {
         }
     }
 
-    /// Returns whether the workload is still deployed with the same image, or with an image that can't be compared. Otherwise its
-    /// container files are discarded, as in Docker.
+    /// Returns whether the workload is still deployed with the image of the writable layer `changes`, or with an image that can't
+    /// be compared. If not, the layer's files are discarded, as in Docker.
     private static func isDeployedWithSameImage(
         _ changes: String, of workload: WorkloadName, _ paths: MeshPaths
     )
@@ -108,8 +109,8 @@ package enum OrphanedLayerCleanup {
         for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
     }
 
-    /// A script that moves `$1` to `$2` unless `$1` is empty. A copy across file systems is staged at `$3`, so that a partial
-    /// copy is never listed.
+    /// A shell script that moves the directory `$1` to `$2` unless `$1` is empty. Across file systems, the script first copies to
+    /// `$3` and then renames, so that a partial copy is never listed as a volume.
     private static let script = """
         set -e
         rmdir -- "$1" 2>/dev/null && exit

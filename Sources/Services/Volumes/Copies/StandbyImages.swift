@@ -1,5 +1,5 @@
-// Prefetches a namespace's images on each host that stores a copy of its volumes. The copy is useless without them, and an image
-// that was built or imported may exist only on the lost host.
+// Prefetches a namespace's images on each host that stores a copy of the namespace's volumes. After a failover, the copy is
+// useless without the images, and an image that was built or imported may exist only on the lost host.
 
 import ConfigFiles
 import Glibc

@@ -96,10 +96,11 @@ package struct LostHostFailover {
             + "\(view.copies(of: move.group.volumes, home: move.group.home).ageDescription(of: data)),"
     }
 
-    /// Starts the workloads elsewhere, and records that the host no longer runs anything, regardless of its last status.
+    /// Starts the lost host's workloads on other hosts. Also records that the lost host no longer runs anything, regardless of
+    /// its last reported status.
     ///
     /// - Parameter isConfirmed: whether the operator has confirmed that the host is off, although most hosts are unreachable.
-    /// - Returns: a line for each workload that starts, and the errors of the remaining workloads.
+    /// - Returns: a line of output for each workload that starts, and the errors of the remaining workloads.
     package func declareHostLost(isConfirmed: Bool, _ hosts: DomainHosts) throws -> (
         begun: [String], failures: String
     ) {
@@ -171,8 +172,9 @@ package struct LostHostFailover {
         }
     }
 
-    /// Requests that `host` turn its copy into live volumes. Retries for two reasons: after a manager's removal, `host` may not
-    /// yet have the new roots and orders; and a restart of its agent takes five seconds.
+    /// Asks `host` to turn its copy of the volumes into live volumes. The request is retried for two reasons. After a manager's
+    /// removal, `host` may not have the new root certificates and deployment orders yet. Also, a restart of the host's agent
+    /// takes five seconds.
     static func requestCopyAdoption(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
@@ -202,9 +204,9 @@ package struct LostHostFailover {
         }.map(\.workload)
     }
 
-    /// Waits until the named services have started, except those whose home is still the lost `host`.
+    /// Waits until the named services have started. Skips services whose home host is still the lost `host`.
     ///
-    /// - Returns: a line for each service that failed to start in time.
+    /// - Returns: a line of output for each service that failed to start in time.
     package static func waitUntilStarted(_ names: [WorkloadName], exceptOn host: String, _ hosts: DomainHosts)
         throws
         -> String
@@ -229,10 +231,10 @@ package struct LostHostFailover {
         return lines
     }
 
-    /// Starts the services of a host that has just been removed.
+    /// Starts the services of a just-removed host on other hosts.
     ///
-    /// - Parameter names: the services that the host had to run, as determined before the removal.
-    /// - Returns: a report on the started and the waiting services, and whether all services are running.
+    /// - Parameter names: the services that the removed host was supposed to run, as determined before the removal.
+    /// - Returns: a report on which services have started and which are waiting, and whether all services are running.
     package static func startServicesAfterRemoval(
         of host: String, services names: [WorkloadName], _ paths: MeshPaths
     )

@@ -50,8 +50,8 @@ final class LivePostgresCluster {
         // Check that no checkpoint has completed meanwhile. A checkpoint may have removed a segment, which would look like the
         // end of the log.
         let isSure = LivePostgresCluster.readControlData(of: clusters[0]) == control
-        // Send nothing if other files changed since the snapshot, because database rows may refer to those files. The 20 ms allow
-        // for file times lagging by a clock tick.
+        // Send nothing if files outside the cluster's directory have changed since the snapshot, because database rows may refer
+        // to those files. The 20 ms margin allows for file timestamps that lag by a clock tick.
         scanVolumes()
         guard changed + 20 < start.snapshotTime else { return PostgresLogBatch(outcome: .unusable) }
         guard let found else { return PostgresLogBatch(outcome: .gap) }
@@ -80,7 +80,8 @@ final class LivePostgresCluster {
         if file.openChild("global")?.openChild("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
-        // Use the modification time for a volume's root, because writing its marker after each snapshot updates its change time.
+        // Use the mtime for a volume's root directory, because writing the volume's marker attribute after each snapshot updates
+        // the ctime.
         let time: timespec =
             depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
         changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)

@@ -15,7 +15,7 @@ import Primitives
 struct PostgresControlData: Equatable {
     static let bytesRead = 232
 
-    /// Identifies one run of one server. No other run writes the same log.
+    /// Identifies one run of one PostgreSQL server. No other run writes the same write-ahead log.
     let identity: [UInt8]
     let timeline: UInt32
     let checkpoint: Int
@@ -70,7 +70,8 @@ struct PostgresLog {
         let next = position + PostgresLog.pageBytes
         let nextSegment = (position / control.segmentBytes + 1) * control.segmentBytes
         if isPageWritten(at: next) { return next }
-        // Check `next` again before skipping to the next segment, because the current segment may have been filled meanwhile.
+        // Check the page at `next` again before skipping to the next segment, because the server may have filled the current
+        // segment since the first check.
         return !isPageWritten(at: nextSegment) ? nil : isPageWritten(at: next) ? next : nextSegment
     }
 
@@ -101,7 +102,8 @@ struct PostgresLog {
         }
         let isComplete = positions.count <= limit
         let pages = positions.prefix(limit).map { read(PostgresLog.pageBytes, at: $0) }
-        // Check each segment's first page, because a recycled segment is overwritten from its start and would appear to end early.
+        // Check that each segment's first page is still intact. A recycled segment file is overwritten from its start, and would
+        // otherwise appear to end early.
         let firstPages = Set(positions.map { $0 - $0 % control.segmentBytes })
         guard zip(pages, positions).allSatisfy({ PostgresLog.position(of: $0) == $1 }),
             firstPages.allSatisfy(isPageWritten),

@@ -1,4 +1,5 @@
-// A job on the home host that streams PostgreSQL's write-ahead log to one host with a copy, for as long as the server runs.
+// A job that streams PostgreSQL's write-ahead log from the volumes' home host to one host that stores a copy of the volumes. The
+// job lasts as long as the PostgreSQL server runs.
 
 import AgentLogic
 import Glibc
@@ -37,7 +38,8 @@ package struct PostgresLogSender {
             ? nil : first
     }
 
-    /// Returns the part of `group` that runs PostgreSQL. Returns nil unless exactly one part does, because a copy follows only one log.
+    /// Among the subgroups of `group` that share volumes (`parts`), returns the one that runs PostgreSQL. Returns nil unless
+    /// exactly one subgroup does, because a volume copy follows only one write-ahead log.
     private static func postgresSubgroup(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
         let found: [VolumeGroup] = group.parts.filter {
             VolumeWriters(of: $0.volumes, in: paths).processes().contains(where: isPostgresProcess)
@@ -86,7 +88,7 @@ package struct PostgresLogSender {
                 guard let (group, view) = try groupAndViewIfJobNeeded() else { return }
                 checksAt = MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.checkMilliseconds
                 if needsSnapshot {
-                    // Ignore errors, because `CopySender` records its own failure in the volumes' records.
+                    // Ignore errors, because `CopySender` itself stores a failure in each volume's `VolumeRecord`.
                     _ = try? CopySender.updateCopies(group, in: view, tries: 1, paths)
                     snapshotAt =
                         MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.snapshotMilliseconds

@@ -79,8 +79,8 @@ final class HTTP2Connection {
     private var sending: [HTTP2Stream] = []
     private var receiving: [HTTP2Stream] = []
     private var hasReceivedBytes: Bool = false
-    /// The peer's stream limit, or nil until its settings arrive. No request is sent before then, because the peer might be an
-    /// HTTP/1 server that would find a different request in the bytes.
+    /// The peer's limit on concurrent streams, or nil until its SETTINGS frame arrives. No request is sent before then, because
+    /// the peer might be an HTTP/1 server, which could misread the HTTP/2 bytes as a different request.
     private(set) var streamsMaximum: Int?
     private var lastStream: HTTP2StreamID = .rootStream
     /// The last stream ID and error code of the GOAWAY that this server has sent, or this client has received.
@@ -198,8 +198,8 @@ final class HTTP2Connection {
         }
     }
 
-    /// Classifies a stream's closure. A GOAWAY with an error code doesn't prove that a request was unprocessed, because some
-    /// servers always report 0 as the last stream in such a frame.
+    /// Returns why a stream was closed. If a GOAWAY has an error code, streams above its last stream ID may still have been
+    /// processed, because some servers always report that ID as 0 in such a frame.
     private func closeCause(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> CloseCause {
         if let goAway, id > goAway.lastStream {
             return goAway.code == .noError ? .unprocessed : .connectionLost
@@ -348,8 +348,8 @@ final class HTTP2Connection {
 
     /// Sends GOAWAY, so that the client sends further requests on a new connection.
     ///
-    /// - Parameter declined: streams that weren't processed. The GOAWAY's last stream ID excludes the newest of them, because some
-    ///   clients retry only requests above that ID.
+    /// - Parameter declined: streams that weren't processed. If the connection's newest streams are declined, the GOAWAY's last
+    ///   stream ID is lowered to exclude them, because some clients retry only requests above that ID.
     func refuseNewStreams(including declined: [HTTP2Stream]) {
         guard !isClosing else { return }
         let ids: Set<HTTP2StreamID> = Set(declined.map(\.id))

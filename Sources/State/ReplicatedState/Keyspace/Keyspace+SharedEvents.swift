@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   Each replica announces in its hello message which classes of events it publishes. The leader adds events of those classes to
-//   each log entry, as mutations of a key that belongs to no database, which release 0.1.0 therefore skips. The first such
-//   mutation lists the classes. For those classes a follower publishes the entry's events; for other classes it infers events
-//   from the changes.
+//   Each replica announces in its hello message which event classes it publishes. The leader adds events of those classes to each
+//   log entry. The events are encoded as mutations of a key that belongs to no database, so release 0.1.0 skips them. An entry's
+//   first such mutation lists the event classes that the entry includes. For the listed classes, a follower publishes the entry's
+//   events. For other classes, the follower infers events from the changes.
 
 import Primitives
 

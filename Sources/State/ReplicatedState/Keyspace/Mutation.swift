@@ -18,8 +18,8 @@ import Primitives
 package enum Mutation: Hashable, Sendable {
     /// Deletes the key, its value and its expiry.
     case delete(ByteString)
-    /// Deletes the key because it expired. Under `eventual` consistency, the replica that set the winning expiry replicates the
-    /// deletion. Other replicas do so only if that replica has left or is late.
+    /// Deletes the key because it expired. Under `eventual` consistency, the deletion is replicated by the replica whose expiry
+    /// time won the merge. Other replicas replicate the deletion only if that replica has left or is late.
     case expire(ByteString)
     /// Deletes every key.
     case deleteAll
@@ -51,8 +51,9 @@ package enum Mutation: Hashable, Sendable {
     case addToScore(ByteString, member: ByteString, Double)
     case removeScored(ByteString, member: ByteString)
 
-    // Stream mutations. An ID is sixteen bytes, and an entry is encoded by `StreamEntryCoding`. The ID 0-0 holds the stream's last ID.
-    // Names of other lengths hold its consumer groups (`ConsumerGroupRecord`) and its count of removed entries.
+    // Stream mutations. An entry's `id` is sixteen bytes, and its value is encoded by `StreamEntryCoding`. Special `id` values
+    // store metadata: 0-0 stores the stream's last ID, and values of other lengths store the consumer groups
+    // (`ConsumerGroupRecord`) and the count of removed entries.
 
     case setEntry(ByteString, id: ByteString, ByteString)
     case removeEntry(ByteString, id: ByteString)
@@ -64,7 +65,8 @@ package enum Mutation: Hashable, Sendable {
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
 
-    /// A batch of many mutations. Recorded only if the keyspace's `large.isUnderstood` is set.
+    /// A batch of many mutations. Recorded only if the consumer of the mutations supports `LargeChange`, as the keyspace's
+    /// `large.isUnderstood` indicates.
     case large(LargeChange)
 }
 

@@ -1,4 +1,4 @@
-// A Raft group's statistics for INFO and WAIT, and the replica's client interface, which wraps the server.
+// A Raft group's statistics for the INFO and WAIT commands, and the replica's client-facing methods, which wrap the `StateServer`.
 
 import Primitives
 
@@ -98,7 +98,7 @@ extension StrongReplica {
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) { server.takeOutput(visit) }
 
-    /// Always false. Under Raft, requests that arrive during a disk sync are batched anyway.
+    /// Always false. The caller needn't delay reads to batch requests during a disk sync, because Raft batches such requests anyway.
     package var repliesAwaitDiskSync: Bool { mutating get { false } }
     package var needsDiskOutcomesNow: Bool { mutating get { true } }
 

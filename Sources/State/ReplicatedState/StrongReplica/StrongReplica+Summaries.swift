@@ -1,14 +1,15 @@
-// Compatibility of log entries that only summarize a large change (`LargeChange.Summary`) with replicas of release 0.1.0, which
-// can't decode them.
+// Keeps summary entries away from replicas of release 0.1.0, which can't decode them. A summary entry is a log entry that only
+// summarizes a large change (`LargeChange.Summary`).
 //
-// The leader writes such entries only if every member has announced that it supports them. A replica without that support that
-// joins later receives a snapshot instead of the log up to the last such entry.
+// The leader writes summary entries only if every member has announced support for them. If a replica without that support joins
+// later, a snapshot replaces the log up to the last summary entry for that replica.
 import Primitives
 
 struct LargeChangeCompatibility {
     /// The replicas whose last hello announced that they can decode change summaries.
     var readers: Set<RaftNodeID> = []
-    /// The index of the last entry with a summary, and the last entry covered by the newest snapshot since startup.
+    /// `last` is the index of the last log entry with a change summary. `saved` is the index of the last entry in the newest
+    /// snapshot since startup.
     var last: UInt64 = 0
     var saved: UInt64 = 0
     var isSaving = false
@@ -22,7 +23,7 @@ extension StrongReplica {
         return core.members.allMembers.allSatisfy { $0 == core.id || summaries.readers.contains($0) }
     }
 
-    /// Records `index` as the last entry with a summary, if its `mutations` include a large change.
+    /// If `mutations` include a large change, records `index` as the last log entry with a change summary.
     mutating func recordLargeChangeIndex(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index

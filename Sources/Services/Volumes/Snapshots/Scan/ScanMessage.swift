@@ -14,7 +14,8 @@ enum ScanMessage: Equatable {
     case save
     case read(node: UInt64, blocks: [UInt64])
 
-    /// The response to `begin`, `pass` and `save`. See `SnapshotScan` for the labeled values.
+    /// The response to `begin`, `pass` and `save`. The labeled values are the `isWatching`, `obstacle` and `overrunError`
+    /// properties of `SnapshotScan`.
     case state(Outcome, isWatching: Bool, obstacle: CommandError?, overrun: CommandError?)
     case blocks([[UInt8]])
     case failure(CommandError)

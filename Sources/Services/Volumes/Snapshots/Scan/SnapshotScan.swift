@@ -25,24 +25,26 @@ final class SnapshotScan {
         var mapped: Set<UInt64> = []
         /// The inode numbers of the files that programs have open for writing, or nil if they are unknown.
         var open: Set<UInt64>?
-        /// The end of the pause, from `MonotonicTime.millisecondsExcludingSuspend`, or nil if the programs aren't paused.
+        /// When the paused programs must resume, in `MonotonicTime.millisecondsExcludingSuspend`. Nil if the programs that write
+        /// to the volumes aren't paused.
         var deadline: Int?
         /// Whether to visit every name, regardless of what the watches report.
         var isThorough = false
-        /// The maximum duration of the pause that may follow this pass.
+        /// The maximum time for which the volumes' programs may be paused after this pass.
         var pauseSeconds = 1
     }
 
     struct Settings {
         /// Whether files are copied into the store. If false, they are only hashed in place.
         var keepsContent = true
-        /// The number of nodes from which directories are watched. With fewer nodes, a full pass is fast enough.
+        /// The minimum number of nodes (files and directories) at which directory watches are used. With fewer nodes, a full pass
+        /// is fast enough.
         var watchedNodesMinimum = 20_000
         var watchesMaximum = DirectoryWatch.watchBudget
         /// The maximum time between full passes, which find the changes that no event reports.
         var trustMilliseconds = 3_600_000
-        /// The minimum age at which a change time proves that a file is unchanged. A younger time may belong to a write that is
-        /// still in progress.
+        /// How old a file's ctime must be before an unchanged ctime proves that the file is unchanged. A more recent ctime may
+        /// belong to a write that is still in progress.
         var settlingNanoseconds: UInt64 = 1_000_000_000
         var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.usableMilliseconds
         var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
@@ -61,8 +63,8 @@ final class SnapshotScan {
     /// The roots' real paths, by their names.
     private(set) var places: [String: String] = [:]
     private var mounts: [MountTable.Entry] = []
-    /// The time until which incremental passes suffice, from `MonotonicTime.millisecondsExcludingSuspend`. Nil if the watches may have
-    /// missed a change.
+    /// When the next full pass is due, in `MonotonicTime.millisecondsExcludingSuspend`. Incremental passes suffice until then.
+    /// Nil if the directory watches may have missed a change.
     private var trustedUntil: Int?
     private var formerlyOpen: Set<UInt64> = []
     /// The names that still have to be visited, keyed by their directory's node.
@@ -92,12 +94,12 @@ final class SnapshotScan {
         forecast = PauseForecast(limit: settings.pauseMilliseconds(1))
     }
 
-    /// Whether the next pass uses directory watches. Such a pass needs to know the open files.
+    /// Whether the next pass relies on directory watches to find changes. Such a pass needs the set of open files (`PassOptions.open`).
     var isWatching: Bool {
         settings.keepsContent && obstacle == nil && tree.count >= settings.watchedNodesMinimum
     }
 
-    /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
+    /// The error to report if pausing the programs is predicted to exceed the time limit by so much that it isn't worth trying.
     var overrunError: CommandError? { forecast.overrunError(cloning: clonable) }
 
     /// Runs one pass, and returns whether anything may have changed since the last pass.
@@ -148,8 +150,8 @@ final class SnapshotScan {
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
         mounts = try DirectoryWatch.watchableMounts(of: places.values.sorted(), in: MountTable.current())
-        // Also recheck the files that were open at the last pass. They may have been written and closed under a name that they no
-        // longer have.
+        // Also recheck the files that were open at the last pass. Such a file may have been written and closed under a name that
+        // it no longer has.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
             for device in devices.indices { tree.suspects.insert(SnapshotScan.nodeID(inode, on: device)) }
         }

@@ -1,8 +1,9 @@
 // State transfer, for a replica that lacks changes that the delta logs no longer hold.
 //
-// The replica asks a peer which key ranges differ (see KeyRangeHashIndex.swift), and then requests an export of those ranges, starting
-// at an offset. The peer answers with a window of pieces. After a second without progress, the replica assumes a loss and repeats
-// the request. The imported state is merged in one step once it is complete.
+// The replica asks a peer which key ranges differ (see KeyRangeHashIndex.swift). The replica then requests an export of those
+// ranges, starting at a byte offset, and the peer answers with a limited number of pieces (a window). After a second without
+// progress, the replica assumes that a message was lost, and repeats the request. The imported state is merged in one step once
+// it is complete.
 
 import Primitives
 
@@ -37,13 +38,15 @@ extension StateGossip {
     static let windowPieces = 16
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
-    /// Handles the peer's report that its log lacks deltas of `origin`, by starting a state transfer if this replica needs them.
+    /// Handles a peer's report that its log lacks deltas of the replica `origin`. Starts a state transfer if this replica needs
+    /// those deltas.
     mutating func handleTruncatedLog(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         if store.hasAllChanges(of: origin) {
-            // This replica has all changes of the sealed origin, although its version vector omits them. Acknowledge them.
-            // Otherwise the peer would report this origin again each second, and would never report the other gaps in its log.
+            // The replica `origin` is sealed (has made its final change). This replica has all of its changes, although the
+            // version vector omits them. Acknowledge the changes. Otherwise the peer would report `origin` again each second, and
+            // would never report the other gaps in its log.
             var all = VersionVector()
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
@@ -115,8 +118,8 @@ extension StateGossip {
             if answer == .taken { serve.taken.insert(question.range) }
             answers.append(answer)
         }
-        // Drop a session that selects too many ranges. A correct peer splits no ranges past the limit, so it selects at most 16
-        // parts of each range that it has asked about.
+        // Drop a transfer session that selects too many key ranges. A correct peer stops splitting ranges at the limit, so the
+        // peer selects at most 16 subranges of each range that it has asked about.
         guard serve.taken.count <= Limits.reconciledRangesMaximum * 17 else { return }
         peers[index].serve = serve
         send(.rangesAnswered(session: session, round: round, answers), index, &effects)
@@ -193,8 +196,8 @@ extension StateGossip {
         _ effects: inout [Effect]
     ) {
         do throws(DeltaApplicationError) {
-            // Abandon the import if a replica index was freed since the comparison, because a reused index would refer to the
-            // wrong replica.
+            // Abandon the import if an index in the replica table was freed since the key ranges were compared, because a reused
+            // index would refer to the wrong replica.
             let held = fetch.comparison.unchangedPeerState()
             guard held.own.replicas.removals == store.replicas.removals else { return }
             let (mutations, doubtful) = try store.mergeImport(fetch.state, unchanged: held, at: now)

@@ -110,7 +110,7 @@ extension ReplicatedList {
         }
     }
 
-    /// Removes from every element the changes that the change's causal context covers.
+    /// Removes from every element the writes that the causal context of `change` covers. An element with no writes left is removed.
     mutating func removeCoveredElements(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
         guard count > 0 else { return }
         var left: [Element] = []
@@ -211,7 +211,7 @@ extension ReplicatedList {
 
 extension [Mutation] {
     fileprivate mutating func appendInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
-        // Remove the previous insertion before extending it, so that its elements aren't copied.
+        // Pop the previous insertion mutation before extending it, so that copy-on-write doesn't copy its elements.
         var run = popLastInsertion(into: key, endingAt: index) ?? (index, [])
         run.1.append(value)
         append(.insertElements(key, index: run.0, run.1))
@@ -268,7 +268,8 @@ struct FenwickTree: Sendable {
         return sum
     }
 
-    /// Returns the position of the count that contains the `index`th item, and the item's offset within that count.
+    /// Treats each count as a bucket of items. Returns the position of the bucket that contains the `index`th item, and the
+    /// item's offset within that bucket.
     func locateItem(at index: Int) -> (position: Int, offset: Int) {
         var position = 0
         var rest = index

@@ -5,18 +5,19 @@ import Primitives
 package enum DeltaApplicationError: Error, Equatable, Sendable {
     case malformed(CompactDecodingError)
     case clock(ClockSkewError, origin: ReplicaID)
-    /// The delta skips changes of its origin, or depends on changes that haven't arrived, and the buffer for such deltas is full.
-    /// Anti-entropy delivers it again later.
+    /// The delta arrived too early, and the buffer for early deltas is full. A delta is early if earlier changes of its origin
+    /// replica, or other changes that it depends on, are missing. Anti-entropy delivers the delta again later.
     case early(origin: ReplicaID, from: UInt64)
     case tooManyReplicas(ReplicaID)
-    /// Another replica is using this replica's id: it has changes under that id that this replica didn't make.
+    /// Another replica is using this replica's id: there are changes under this id that this replica didn't make.
     case impostor(ReplicaID)
-    /// The replica has left, and must rejoin under a new epoch.
+    /// The replica has left, and must rejoin with a new epoch (restart counter) in its `ReplicaID`.
     case sealed(ReplicaID)
-    /// The replica was removed permanently, or its state may be older than the removal of replicas that this store has forgotten.
-    /// None of its epochs is accepted.
+    /// The replica is rejected under every epoch of its `ReplicaID`. Either the replica was removed permanently, or its state may
+    /// predate the removal of other replicas whose ids this store has since dropped.
     case gone(ReplicaID)
-    /// The delta's origin and this store disagree about the last change of a departed replica. A state transfer resolves that.
+    /// The replica that created the delta disagrees with this store about which change was a departed replica's last. A state
+    /// transfer resolves the disagreement.
     case disputedEnd(ReplicaID)
 }
 
@@ -74,7 +75,8 @@ extension ReplicatedStore {
     private mutating func registerOrigin(of delta: Delta) throws(DeltaApplicationError) -> Int? {
         if isForgotten(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
-        // Once any replica has been forgotten, a new one must be known from a digest before its deltas are accepted.
+        // Once this store has forgotten (dropped the id of) any replica, an unknown replica must appear in a digest before its
+        // deltas are accepted.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
         guard let position = registerReplica(delta.origin) else {
             statistics.refused += 1
@@ -97,8 +99,8 @@ extension ReplicatedStore {
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
             guard let position = replicas.position(of: entry.replica) else {
-                // A dependency on an unknown replica is met if that replica is sealed or forgotten. This store has then seen the
-                // replica's last change, and has since dropped its id.
+                // A dependency on an unknown replica is met if that replica is sealed (has made its final change) or forgotten.
+                // In both cases, this store has seen the replica's last change, and has since dropped the replica's id.
                 return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
             }
             if standings[position].isRetired { return true }
@@ -111,7 +113,8 @@ extension ReplicatedStore {
             replicas.position(of: delta.origin).map { areDependenciesMet(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.remove(index)
-            // Check the delta again, because its origin may have been sealed while the delta was buffered.
+            // Check the delta again, because its origin replica may have been sealed (closed to further changes) while the delta
+            // was buffered.
             guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(replicaAt: origin),
                 delta.to > seen[origin],
                 replicaWithDisputedSeal(in: delta) == nil
@@ -137,7 +140,7 @@ extension ReplicatedStore {
         extendCausalContextBySeals(of: origin)
         for (index, operation) in delta.operations.enumerated() {
             let counter = delta.from + UInt64(index)
-            // Skip operations that were already applied, which happens if the origin was restored to a point inside this delta.
+            // Skip operations that were already applied. This happens if a restored state includes only the first part of this delta.
             guard counter > seen[origin] || mutant == .joinsTwice else { continue }
             raiseCausalContext(of: origin, forOrigin: origin, to: counter - 1)
             var context = CausalContext(counters: contexts[origin], actor: origin, own: 0)

@@ -12,9 +12,9 @@ extension ReplicatedStore {
         try mergeImport(state, unchanged: nil, at: now).mutations
     }
 
-    /// Merges a complete import, and also returns the values that were kept although other replicas may have deleted them.
+    /// Merges a peer's completely received state. Also returns the values that were kept although other replicas may have deleted them.
     ///
-    /// - Parameter held: the part of the peer's state that isn't in the import, because this store already had it.
+    /// - Parameter held: the part of the peer's state that wasn't transferred, because this store already had it.
     mutating func mergeImport(
         _ state: StateStreamDecoder, unchanged held: UnchangedPeerState?, at now: Now
     ) throws(DeltaApplicationError) -> (mutations: [Mutation], doubtful: [PossiblyDeletedValues]) {
@@ -32,11 +32,12 @@ extension ReplicatedStore {
         return (mutations, doubtful)
     }
 
-    /// Restores a store from its own snapshot, or from that of an earlier epoch.
+    /// Restores a store from this replica's snapshot, which may be from an earlier epoch of its `ReplicaID`.
     ///
-    /// The caller then joins the durable log's deltas after the snapshot, including this replica's own, and finally calls `finishRestoring`.
+    /// The caller must then apply the deltas that follow the snapshot in the durable log, including this replica's own deltas,
+    /// and finally call `finishRestoring`.
     ///
-    /// - Parameter replica: the replica's id, with a new epoch unless it is certain that no change was lost.
+    /// - Parameter replica: the replica's id. The id has a new epoch unless it is certain that no change was lost.
     init(replica: ReplicaID, hash: SeededHash, restoring state: StateStreamDecoder)
         throws(DeltaApplicationError)
     {
@@ -56,8 +57,8 @@ extension ReplicatedStore {
     package mutating func finishRestoring() {
         isRestoring = false
         joined = []
-        // Make the next delta list the counters of all replicas, including retired ones. Peers can't know whether this replica's
-        // disk has lost some of those replicas' changes.
+        // Include the counters of all replicas, even retired replicas, in the next delta. Peers can't know whether this replica's
+        // disk has lost some of the changes of those replicas.
         advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 
@@ -119,7 +120,7 @@ extension ReplicatedStore {
     private mutating func advanceCounters(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
-            // Drop this origin's log, because it would have a gap where the skipped deltas belong.
+            // Drop the logged deltas of the replica at `index`, because the log would have a gap where the skipped deltas belong.
             log.dropRecords(ofOrigin: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
@@ -209,7 +210,7 @@ struct KeyStateMerger {
                 parts.sums.append(sum)
             }
         }
-        // Drop this replica's fully removed sums, because it will begin a new sum anyway.
+        // Drop this replica's own increment sums that are fully removed, because this replica will begin a new sum anyway.
         parts.sums.removeAll { $0.isFullyRemoved && $0.start.replica == 0 }
         let cell = CRDTCell(parts)
         return cell.isEmpty ? nil : cell

@@ -168,8 +168,8 @@ extension StateServer {
 
     private static let signature: ByteString = "MESH.AS"
 
-    /// Returns the calls, each prefixed with `MESH.AS` and the client's user name. The name is empty if the client hasn't signed
-    /// in. Calls of an unmodified default user get no prefix.
+    /// Prefixes each call with `MESH.AS` and the client's user name. The name is empty if the client hasn't signed in. Calls by
+    /// the default user get no prefix while that user's ACL is unmodified.
     func prefixedWithUser(_ calls: ForwardedCalls, by client: StateClient) -> ForwardedCalls {
         guard client.user != ACLUser.defaultName || administration.users[client.user] != nil else {
             return calls
@@ -178,7 +178,8 @@ extension StateServer {
         return calls.mapCommands { head + $0 }
     }
 
-    /// Sets the user of `guest`, the client that runs forwarded calls, from the `MESH.AS` prefix. Returns the calls without the prefix.
+    /// Reads the user name from the `MESH.AS` prefix, and assigns that user to `guest`, the internal client that runs forwarded
+    /// calls. Returns the calls without the prefix.
     mutating func adoptForwardedUser(_ calls: ForwardedCalls) -> ForwardedCalls {
         let first =
             calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []
