@@ -23,7 +23,8 @@ struct NeighbourSelection: Sendable {
 
     /// Returns the hosts to dial and stay connected to, or nil if this host should connect to all hosts.
     ///
-    /// - Parameter linked: the connected hosts, and for each whether this host dialled it at an address other than a seed.
+    /// - Parameter linked: the connected hosts, by name. The value is true if this host dialled that host at an address other
+    ///   than a seed address.
     mutating func chooseNeighbours(
         from hosts: [KnownHost], connected linked: [String: Bool], ownName own: String, at now: MonotonicTime
     ) -> Set<String>? {

@@ -2,13 +2,14 @@
 //
 // Theory of operation
 //
-//   A guest isn't a neighbour: it takes no part in gossip, and doesn't appear in lists of hosts. Its host treats it almost like a
-//   sidecar. The host subscribes to the guest's topics, forwards their updates to the guest, and spreads the announcements of the
-//   guest's own workloads. Other hosts, including those of earlier releases, see only these workloads.
+//   A guest isn't a neighbour: it takes no part in gossip, and doesn't appear in lists of hosts. The host treats a guest almost
+//   like a sidecar. The host subscribes to the guest's topics, forwards their updates to the guest, and spreads the announcements
+//   of the guest's own workloads. Other hosts, including those of earlier releases, see only these workloads.
 //
-//   A container's processes are killed together, so no node is left to publish its tombstones. The guest therefore deposits them
-//   with its host, which publishes them if the connection closes and the guest doesn't reconnect promptly. A guest that has only
-//   moved announces its workloads again, with sequence numbers that these tombstones don't cover.
+//   A container's processes are killed together, so no node is left to publish the tombstones (exit notices) of its instances.
+//   The guest therefore deposits the tombstones with its host in advance. The host publishes them if the connection closes and
+//   the guest doesn't reconnect promptly. A guest that has only moved to another host announces its workloads again, with
+//   sequence numbers that these tombstones don't cancel.
 
 import Identity
 import Primitives
@@ -28,13 +29,14 @@ extension TopicTable {
         var ended: [(link: GuestConnection, due: MonotonicTime)] = []
         /// This host's guests as last reported to its neighbours, by issuer key ID.
         var listed: [[UInt8]: KnownGuest] = [:]
-        /// The guests of lost neighbours, by issuer key ID. Each is retained until it has had time to find another host.
+        /// The guests of neighbouring hosts that were lost, keyed by issuer key ID. Each guest is retained until it has had time
+        /// to find another host.
         var stranded: [[UInt8]: (guest: KnownGuest, until: MonotonicTime)] = [:]
-        /// The earliest time at which tombstones deposited by guests may be published.
+        /// The earliest time at which this host may publish the tombstones (exit notices) that guests have left with it.
         private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
 
-        /// Delays publishing guests' tombstones after this host has lost an IP address. Guests that were connected to that
-        /// address are still running, and need a timeout to detect the loss and reconnect.
+        /// Delays publishing guests' tombstones (exit notices) after this host has lost an IP address. Guests that were connected
+        /// to that address are still running, but notice the loss and reconnect only after a timeout.
         mutating func delayTombstonesAfterAddressLoss(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
@@ -61,7 +63,7 @@ extension TopicTable {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
             var guest = KnownGuest(issuer, host: own, since: now.wall)
         else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
-        // Send the list of hosts first, because a guest that is rejected for lack of room needs it to find another host.
+        // Send the list of hosts before checking the guest limit, because a rejected guest needs the list to find another host.
         sentChains[link] = []
         sendHostAnnouncements(to: link, at: now, effects: &effects)
         let hasRoom: Bool = guests.links.count < capacity.guests
@@ -110,7 +112,8 @@ extension TopicTable {
                 state.deposits[announcement.instance] != nil,
                 isGuestCertificate(announcement.certificateHash, of: state.guest)
             else { return }
-            // Record the route here, because the announcement may already be stored from the guest's previous connection.
+            // Record here that the instance is reached through this connection, because the announcement may already be stored
+            // from the guest's previous connection.
             recordRoute(of: announcement, from: link)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
@@ -121,7 +124,8 @@ extension TopicTable {
             deriveGuestInstanceList(of: link, effects: &effects)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .trust:
-            // Send everything again, because the guest may have rejected announcements under roots that it has only now learned.
+            // The guest has a new trust bundle. Send all announcements again, because the guest may have rejected some under root
+            // certificates that it didn't know yet.
             sentChains[link] = []
             guests.links[link]?.topics = HostTopicFilter()
             sendHostAnnouncements(to: link, at: now, effects: &effects)
@@ -132,7 +136,8 @@ extension TopicTable {
         }
     }
 
-    /// Returns whether the guest issued the certificate, and no other issuer's workload uses the certificate's instance ID.
+    /// Returns whether the guest's issuer signed the certificate, and the certificate's instance ID isn't announced under any
+    /// other issuer.
     private func isGuestCertificate(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
         guard let chain = store?.certificateChain(leafHash: certificateHash),
             chain.leaf.issuerKeyID == guest.issuerKeyID

@@ -1,13 +1,14 @@
-// Mount operations for a workload's mount namespaces, which init creates in the outer user namespace (A).
+// Mount operations for a workload's mount namespaces. The workload's init process creates them in the outer user namespace (A).
+// The program runs in a less privileged user namespace (B).
 //
 // Theory of operation
 //
 //   host ─ later mounts ─► outer namespace ─ copy ─► the workload's tree in A ─ copy ─► the workload's own, in B
 //
-//   The outer mount namespace is init's. It receives the host's mounts and has a fresh /proc and /sys, but no masks; init clones
-//   from it what the workload should see. The workload's tree has the masks (`MaskedTree`). Its mounts are shared, so anything
-//   that init attaches later propagates to the copies in B. B is a less privileged user namespace, in which all earlier mounts
-//   are locked. Nothing propagates back to the host.
+//   The outer mount namespace belongs to init. That namespace receives the host's mounts and has a fresh /proc and /sys, but no
+//   masks (mounts that hide paths). From there, init clones the mounts that the workload should see. The workload's tree has the
+//   masks (`MaskedTree`). The tree's mounts are shared, so anything that init attaches later propagates to the copies in B. In B,
+//   all earlier mounts are locked. Nothing propagates back to the host.
 
 import CLinuxShims
 import Glibc
@@ -15,7 +16,7 @@ import SystemIO
 
 enum MountSetup {
     private static let readOnlyParts = ["sys", "sysrq-trigger", "irq", "bus", "fs"]
-    /// The mount points at which the host's mounts are replaced entirely.
+    /// The paths at which the workload gets fresh file systems that entirely replace the host's mounts.
     static let replaced = ["/proc", "/sys"]
 
     /// Makes all mounts private, so that nothing propagates to or from other mount namespaces.

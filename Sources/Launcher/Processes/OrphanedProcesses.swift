@@ -29,7 +29,8 @@ struct OrphanedProcesses {
 
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
-    /// Records whether the program is a helper daemon that has executed another command. Must be called before `process` is reaped.
+    /// Records whether the program started as one of the `helpers` daemons and then executed another command, as `ssh-agent
+    /// COMMAND` does. Must be called before `process` is reaped.
     mutating func detectWrapperCommand(of process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program),
             let name = FileBytes.readText("/proc/\(process)/comm")

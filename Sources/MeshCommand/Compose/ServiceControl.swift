@@ -146,8 +146,8 @@ struct ServiceControl {
         return answer
     }
 
-    /// Throws if a deployed service that isn't in the compose file has volumes, because mesh can't tell whether they are
-    /// external. For a project selected by name, docker compose's `down -v` would remove that service's volumes too.
+    /// Throws if a service that is deployed but missing from the compose file has volumes, because mesh can't tell whether those
+    /// volumes are external. For a project selected by name, docker compose's `down -v` would remove them too.
     private func requireKnownVolumes(of services: [ProjectOutline.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {

@@ -98,7 +98,7 @@ struct Flows: Command {
         guard !records.isEmpty else { return ended ? "No ended flows recorded.\n" : "No open flows.\n" }
         let flows = records.map(FlowRecordJSON.init)
         var table = FlowTable(ended: ended)
-        // If both ends report a flow, show it only once: use the caller's record, or else the first.
+        // If both ends report a flow, show it only once. Use the caller's record, or the first record if none is the caller's.
         let ends = Dictionary(grouping: flows.filter { !$0.id.isEmpty }, by: \.id)
         var shown: Set<String> = []
         for flow in flows {

@@ -101,7 +101,8 @@ struct HostsPromote: Command {
         let name = name.lowercased()
         let paths = options.directories.paths
         let managers: DomainManagers? = try DomainManagers.requireManager(paths)
-        // Check the host's permitted names here, because the issuer knows only the hosts that this manager has admitted.
+        // Check here which workload names the host may run, because the issuer process knows only the hosts that this manager has
+        // admitted.
         if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
             !names.contains(.everything)
         {

@@ -63,8 +63,8 @@ struct JoinWorkloadMigration {
             }
             try executor.planAndExecute(.change(.restart, WorkloadSelection(names, in: .host)))
             let answer = executor.output(json: false)
-            // Don't transfer workloads to a domain whose state hasn't arrived yet, because this host's deployment orders could
-            // replace the domain's.
+            // Transfer the workloads only once this host has received the domain's state. Before that, this host's deployment
+            // orders could overwrite those of the domain.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes =
                 domain.map { HostWorkloadSharing.shareStandaloneWorkloads(with: $0, directories.value) } ?? []

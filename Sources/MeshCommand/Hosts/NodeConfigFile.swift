@@ -92,7 +92,7 @@ enum NodeConfigFile {
                 lines.append(fresh)
                 continue
             }
-            // The key's value consists of indented lines and list entries.
+            // The key's value ends at the first non-empty line that is neither indented nor a list entry.
             let end =
                 lines[(start + 1)...].firstIndex { !$0.hasPrefix(" ") && !$0.hasPrefix("-") && !$0.isEmpty }
                 ?? lines.endIndex

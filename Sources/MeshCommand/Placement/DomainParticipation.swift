@@ -19,7 +19,7 @@ enum DomainParticipation {
             for name in names { _ = try runner.sendRequest(.forget(name)) }
             try DomainHosts(own: runner).waitUntilInstancesExit(names)
         }
-        // If the host was removed from the domain, wait until it has stopped its programs, which may still be in progress.
+        // If the host was removed from the domain, it may still be stopping its programs. Wait until they have stopped.
         let isDismissed = HostMembership.exclusionReason(runner.paths) != nil
         if isDismissed {
             try runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 60_000) {
@@ -31,7 +31,7 @@ enum DomainParticipation {
     }
 
     /// Terminates the internal workloads that carry the host agent's traffic, and waits up to 20 seconds for them to exit. The
-    /// agent exits with them, as it isn't needed outside a domain.
+    /// agent process exits with them, because a host outside a domain doesn't need an agent.
     private static func terminateAgentWorkloads(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.all(in: paths).filter {
@@ -45,8 +45,8 @@ enum DomainParticipation {
         }
     }
 
-    /// Restarts the waiting instances after a certificate renewal. They failed for lack of a certificate, and would otherwise
-    /// back off for up to a minute.
+    /// After a certificate renewal, restarts the instances that are waiting to be retried. Those instances failed for lack of a
+    /// certificate, and would otherwise wait for up to a minute.
     static func resumeAfterRenewal(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()

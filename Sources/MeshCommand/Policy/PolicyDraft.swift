@@ -11,13 +11,13 @@ struct PolicyDraft {
     let key: PolicyKey
     let held: [SignedPolicy]
     var document: PolicyDocument
-    /// The document before the command's own change, or nil if the draft comes from a file.
+    /// The policy document as it was before this command edited it, or nil if the draft comes from a file.
     private var former: PolicyDocument?
     /// The entries that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
-    /// Starts from the merger of all policies that this host holds. If there are none, starts from an empty policy that defers to
-    /// the workloads' configs.
+    /// Starts the draft by merging all policies that this host holds. If there are none, starts with an empty policy, which
+    /// leaves the decisions to the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicies.allPolicies(paths)
@@ -72,7 +72,8 @@ struct PolicyDraft {
         return over + mergeNotes
     }
 
-    /// Notes about merging independently signed policies. Only the rules of one such policy stay in force.
+    /// Notes for the operator if the draft replaces several independently signed policies. Only one of those policies keeps its
+    /// rules in force.
     private var mergeNotes: [String] {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }

@@ -126,14 +126,16 @@ struct SeriesVerdict {
     private let chain: RecordChainVerifier
     private let signatures: RecordSignatureVerifier
     private let missingAtEnd: Int
-    /// Notes about records of other instances that this series' sidecar deleted.
+    /// A note for each time that the sidecar which wrote these files deleted the flow records of other instances.
     private let removals: [String]
     /// Whether the series must end with a closing signature, but doesn't.
     private let lacksEnd: Bool
 
+    /// Verifies the hash chain and the signatures of the open record files.
+    ///
     /// - Parameters:
-    ///   - written: the number of lines that the sidecar reports having written, if it is running.
-    ///   - mustEnd: whether a missing closing signature is a failure.
+    ///   - written: the number of lines that the sidecar reports having written, or nil if no running sidecar reports it.
+    ///   - mustEnd: whether verification fails if the closing signature is missing.
     init(
         _ open: OpenRecordFiles, written: Int?, bundles: [TrustBundle], mustEnd: Bool
     ) throws(CommandError) {

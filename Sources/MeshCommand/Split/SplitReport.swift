@@ -1,6 +1,8 @@
-// Reports the effect of a traffic split: which versions have received flows since it was set, according to this host's records.
+// Reports the effect of a traffic split: which versions of the workload have received flows since the split was set, according to
+// this host's flow records.
 //
-// Both ends record a flow, and either end may be on another host, so the larger of the two counts is shown.
+// Both the caller and the callee record a flow, but either may be on another host. The report therefore counts the callers' and
+// the callees' records separately, and shows the larger count.
 
 import HostClient
 import HostSupport

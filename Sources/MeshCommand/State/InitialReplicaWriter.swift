@@ -9,7 +9,7 @@ import Workloads
 
 extension StateLogContents.ConsistencyMode: ExpressibleByArgument {}
 
-/// Writes a replica's contents as the initial contents of another state store.
+/// Initializes a new state store's log with the contents of an existing replica.
 struct InitialReplicaWriter {
     let kind: StateLogContents.ConsistencyMode
     /// The replica group that the new files belong to.
@@ -55,7 +55,8 @@ extension SynchronousStateLog {
 }
 
 extension StateGroupID {
-    /// Returns the replica group that a workload's state files of this kind must have in this host's trust domain.
+    /// Returns the replica group ID that a workload's state files must carry, for the consistency mode `kind` and this host's
+    /// trust domain.
     static func expected(
         of workload: WorkloadName, _ kind: StateLogContents.ConsistencyMode, _ paths: MeshPaths
     ) throws(CommandError) -> StateGroupID {

@@ -144,12 +144,13 @@ struct TrustRotateRemove: Command {
                 "cannot remove the old root certificate: the hosts' issuers are still signed by the old root",
                 fix: "run mesh trust rotate sign first")
         }
-        // Keep the newest root, and the roots of other managers.
+        // Keep this rotation's new root certificate, and the roots of other managers.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
         if let answer = try options.dryRun("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
             return answer
         }
-        // Sign again, because other operators may have signed under the old root since the previous stage.
+        // Sign the policy and the deployment orders again, because other operators may have signed some under the old root since
+        // the rotation's previous stage.
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
         do { following = try bundle.nextBundle(foundingRoots: [newest]) } catch {

@@ -29,7 +29,7 @@ struct VolumeList: Command {
         var bytes: Int?
         /// The volume's directory, or nil if the volume is on another host.
         var directory: String?
-        /// The user's bind mount directory that the volume refers to, on the volume's host.
+        /// If the volume backs a bind mount, the path of the user's directory on the volume's host.
         var location: String?
     }
 

@@ -6,9 +6,9 @@ import Workloads
 package enum HostExclusionReason: Hashable, Sendable {
     /// `mesh hosts remove` has revoked the host's keys.
     case removed
-    /// The host's backup was restored on another machine.
+    /// Another machine has taken this host's place, by restoring the host's backup.
     case replaced
-    /// The machine runs from a copy of the disk of a host that was already running. `file` records this finding.
+    /// The machine runs from a cloned disk of a host that was already running. `file` is the marker file that records the detection.
     case clone(file: String)
 
     /// Returns `removed` if the domain no longer trusts this host's issuer (its intermediate certificate authority), and otherwise nil.
@@ -16,18 +16,19 @@ package enum HostExclusionReason: Hashable, Sendable {
         let key = issuer.signingKey.keyID
         let roster = trust.bundle.roster
         let isManager = roster.managers.contains { $0.hostKeyID == key }
-        // The removal of a root excludes its host only if the host has no other root. An attacker with a manager's key may have
-        // added the removed root in the name of a legitimate host.
+        // Removing a root certificate excludes the root's host only if that host has no other root. Otherwise a legitimate host
+        // could be excluded, because an attacker with a manager's key may have added the removed root in that host's name.
         let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
         let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
-        // A manager isn't excluded when the root that signed its issuer is removed, because its own root can certify the issuer again.
+        // Removing the root that signed a host's issuer excludes that host, unless the host is a manager. A manager can certify
+        // its issuer again with its own root.
         let isCutOff = !isManager && trust.bundle.isVoidedByRootRemoval(issuer)
         guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
         self = .removed
     }
 
     /// Like `init(of:_:)`, but also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`. The machine counts
-    /// as a clone while that content equals its issuer's key ID.
+    /// as a clone while that content equals the key ID of `issuer`.
     package init?(of issuer: Certificate, _ trust: OrderVerifier, cloned: [UInt8]?, _ paths: MeshPaths) {
         let clone: HostExclusionReason? =
             cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
@@ -59,6 +60,6 @@ package enum HostExclusionReason: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// The file with the key ID of the host that this machine was found to be a clone of.
+    /// The marker file that identifies this machine as a clone of another host. The file contains that host's key ID.
     package var cloneFile: String { state + "/clone" }
 }

@@ -46,7 +46,7 @@ package struct JobSchedule<Key: Hashable> {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
         let duration: MonotonicTime.Duration = now - entry.startedAt
-        // Limit a job with a short interval to 5% of the time, but don't delay it beyond the usual interval.
+        // Delay the next run so that a job with a short interval runs at most 5% of the time. Cap this delay at `renewalInterval`.
         let earliestRepeat: MonotonicTime =
             entry.startedAt + min(duration * 20, VolumeController.renewalInterval)
         entry.due = max(

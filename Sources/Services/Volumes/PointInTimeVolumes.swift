@@ -6,7 +6,8 @@ import Workloads
 package final class PointInTimeVolumes {
     /// The directory that contains each volume under its name.
     package private(set) var directory: String
-    /// The volumes' paths within `directory` to pass to tar, spelled so that tar follows volumes that are links.
+    /// The paths to pass to tar, one per volume, relative to `directory`. If a volume is a symbolic link, its path ends in `/.`
+    /// so that tar follows the link.
     package private(set) var members: [String]
     package private(set) var pauseMilliseconds = 0
     /// The reason why the snapshot failed, or nil if it didn't. After a failure, `directory` has the live files, which may change
@@ -22,7 +23,7 @@ package final class PointInTimeVolumes {
         do {
             let own = try SnapshotStore(.backup, of: titles, in: paths)
             store = own
-            // Remove the leftovers of a killed backup.
+            // Remove any snapshot files that an earlier backup left behind when it was killed.
             own.remove()
             guard let snapshot = try Snapshot(of: titles, in: own, tries: 10, paths) else {
                 throw Snapshot.tooBusy

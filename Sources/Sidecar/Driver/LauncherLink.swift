@@ -4,7 +4,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Sends messages to mesh-launch, and tracks the protocol level that it supports.
+/// Sends messages to mesh-launch, and tracks which version (level) of the launch protocol the launcher supports.
 final class LauncherLink {
     /// The launcher's `LaunchProtocolLevel`, or 0 if it hasn't reported one.
     private(set) var protocolLevel: UInt64 = 0

@@ -109,14 +109,16 @@ final class ShutdownDrainer {
         driver.sessions.stopListening()
         driver.submit(.programExited)
         driver.router.failPendingInboundFlows()
-        // Leave a gateway's ports open, because they belong to its launcher and the next gateway may be using them.
+        // If this sidecar is a gateway, leave its published ports open. The ports belong to its launcher, and the next gateway
+        // may be using them.
         if !driver.isGateway { driver.ports.closeAll() }
         measureBacklog()
     }
 
     private func measureBacklog() {
         guard let http = driver.http else { return measureUserSpaceStackBacklog(adding: DrainBacklog()) }
-        // If the HTTP process doesn't respond, assume that it still holds data. Its connections are counted with their flows.
+        // If the HTTP process doesn't respond, assume that it still holds data. Count only its bytes here, because `flowBacklog`
+        // counts its connections.
         http.synchronizeWithProcess(measuresBacklog: true) { [self] in
             measureUserSpaceStackBacklog(
                 adding: DrainBacklog(
@@ -138,7 +140,8 @@ final class ShutdownDrainer {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
-            // The replica can leave now, because the user-space stack has delivered the program's last connections to the state store.
+            // The state store's replica can leave its group now, because the user-space stack has passed on the program's last
+            // connections to the store.
             drain?.leadsUntil = now + Self.leaderTimeout
             driver.replica.announceDeparture()
         }
@@ -169,8 +172,8 @@ final class ShutdownDrainer {
     private func flowBacklog() -> DrainBacklog {
         var backlog = DrainBacklog()
         for (id, flow) in driver.router.flows {
-            // Don't count UDP associations, or a published port's clients that another workload serves. Neither ends when this
-            // program exits.
+            // Skip flows that don't end when this program exits: UDP associations, and outside clients of a published port that
+            // another workload serves.
             guard let connection = flow as? any ConnectionFlow,
                 !driver.ports.isOutsideClient(driver.core.balancedConnection(of: id) ?? id)
             else {
@@ -189,7 +192,7 @@ final class ShutdownDrainer {
         var unconfirmed: Set<LinkID> = []
         for (id, link) in driver.sessions.links {
             let (bytes, hasSignal) = link.checkUnconfirmedTraffic()
-            // Don't wait for a gateway's links to empty, because its clients keep sending.
+            // If this sidecar is a gateway, don't wait for its peer connections to empty, because outside clients keep sending.
             guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
                 continue
@@ -244,8 +247,8 @@ final class ShutdownDrainer {
         drain?.losses.append(reason)
     }
 
-    /// Records a loss if the session on `link` closed with unacknowledged data and no loss has been recorded yet. A peer's clean
-    /// shutdown isn't a loss, because its program can't read any more.
+    /// Records a data loss if the session on `link` closed with unacknowledged data and no loss has been recorded yet. A clean
+    /// shutdown of the peer isn't a loss, because the peer's program can no longer read the data.
     func recordLoss(of link: LinkID, _ reason: CloseReason) {
         guard drain?.unconfirmedLinks.remove(link) != nil, reason != .shutdown, drain?.losses.isEmpty == true
         else { return }
@@ -256,7 +259,7 @@ final class ShutdownDrainer {
 
     /// Reports any lost data and stops the sidecar.
     ///
-    /// - Parameter resets: whether connections remain, which are then reset and recorded.
+    /// - Parameter resets: true if connections are still open. Those connections are then reset and recorded.
     private func finishDrain(notice: String?, resetsConnections resets: Bool) {
         let losses: [CloseReason] = drain?.losses ?? []
         if !losses.isEmpty {
@@ -281,8 +284,8 @@ final class ShutdownDrainer {
 
     private func report(undelivered text: String) {
         driver.logger.warning("\(text)")
-        // Launchers of earlier releases don't know the `undelivered` message, so send them `refused`. They print that only on a
-        // terminal.
+        // Launchers of earlier releases don't know the `undelivered` message, so send `refused` instead. Such a launcher prints a
+        // `refused` message only on a terminal.
         driver.launcher.send(
             driver.launcher.protocolLevel >= LaunchProtocolLevel.draining
                 ? .undelivered(text) : .refused(text))

@@ -68,7 +68,8 @@ final class DNSServer {
     /// Also serves DNS on the workload's loopback interface, unless the program needs port 53 itself.
     func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
-        // For a host program, treat serving the port `any` as using port 53, because a name server's config may not list its port.
+        // If a host program's `serves` has the wildcard `any`, assume that the program uses port 53. The program may be a name
+        // server whose config doesn't list its port.
         let isTaken =
             configuration.serves.contains {
                 configuration.programPort(of: $0).port == WorkloadResolvConf.port || $0 == .any && !isImage

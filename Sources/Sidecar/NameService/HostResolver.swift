@@ -109,8 +109,8 @@ final class HostResolver {
         pthread_attr_init(&attributes)
         defer { pthread_attr_destroy(&attributes) }
         pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-        // Use a large stack. glibc caches up to 40 MiB of exited threads' stacks, and each keeps some pages resident. With larger
-        // stacks, fewer are cached.
+        // Use a large stack to save memory. glibc caches up to 40 MiB of exited threads' stacks, and each cached stack keeps some
+        // pages resident. The larger the stacks, the fewer fit into that cache.
         pthread_attr_setstacksize(&attributes, 1 << 20)
         var thread = pthread_t()
         let code = pthread_create(

@@ -129,7 +129,7 @@ final class PortProxyUDPForwarder {
                     portProxy.listeners[association.key.listener].descriptor, portProxy.scratch.baseAddress,
                     count,
                     &association.ends)
-            // Drop replies from other ports, because the host has no socket from which to send them.
+            // Drop a reply that the program sent from another port, because the host has no socket from which to forward it.
             case .datagram: continue
             case .refused: return advanceRoute(association)
             case .nothing:
@@ -187,7 +187,8 @@ final class PortProxyUDPForwarder {
         return portProxy.clientSources.keepsRealAddress(client) ? .client : .loopback
     }
 
-    /// Advances to the next route after a refusal. If the refused route had worked before, the search restarts from the first.
+    /// Switches to the next `PortProxyRoute` after the current one was refused. If the program had replied over the refused route
+    /// before, starts again at the first route.
     private func advanceRoute(_ association: Association) {
         let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
         association.route = next ?? firstRoute(for: association.key.client)

@@ -79,8 +79,8 @@ final class SlirpStack {
 
     /// Registers libslirp's sockets with `poll`, and returns the maximum time to wait, in milliseconds.
     ///
-    /// - Parameter change: called once `poll` knows each socket's requested events, but before the sockets that request none are
-    ///   updated in epoll.
+    /// - Parameter change: called after libslirp has told `poll` which events each socket needs, and before epoll is updated for
+    ///   the sockets that need no events.
     func registerSocketsForPolling(beforeEpollUpdate change: () -> Void) -> UInt32 {
         poll.beginPollRound()
         var timeout = UInt32.max
@@ -105,8 +105,8 @@ final class SlirpStack {
         poll.clearReadyEvents()
     }
 
-    /// The MRU, which determines the TCP segment size. Four segments fill libslirp's window, and must fit in one kernel frame of
-    /// about 65,200 bytes.
+    /// The maximum receive unit (MRU), which determines the TCP segment size. Four segments fill libslirp's window, and together
+    /// they must fit in one kernel frame of about 65,200 bytes.
     private static let receiveUnit = EmulatedNetwork.transmissionUnit - 44
 
     private static let startedAt = MonotonicTime.current()

@@ -54,8 +54,8 @@ package final class StackClient {
     private var pause = StackClient.pauses.lowerBound
     private var allowances: [EgressAllowanceKey: MonotonicTime?] = [:]
     private var ranges: [EgressRange: MonotonicTime?] = [:]
-    /// The endpoints to which the stack accepts connections without asking the sidecar. A withdrawn endpoint maps to false,
-    /// because reports of connections to it may still be in transit.
+    /// The endpoints to which the stack accepts connections without asking the sidecar. An endpoint that has lost this permission
+    /// maps to false, because the stack's reports of connections to it may still be in transit.
     private(set) var served: [IPv4Endpoint: Bool] = [:]
     /// The number of datagrams for the workload that were dropped because the queue was full.
     package private(set) var droppedDatagramCount: UInt64 = 0
@@ -97,7 +97,8 @@ package final class StackClient {
         startProcessOrAwaitFrame()
     }
 
-    /// Starts the process immediately if programs may be waiting on orphaned connections; otherwise waits for a frame.
+    /// Starts the stack's process immediately if programs may be waiting on connections that a previous stack process was
+    /// carrying. Otherwise waits for a frame on the TAP device.
     private func startProcessOrAwaitFrame() {
         if delegate?.orphanedConnections(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
     }
@@ -113,8 +114,8 @@ package final class StackClient {
         startProcess()
     }
 
-    /// Calls a closure when a descriptor is readable, without reading from it. Only the stack's process may read the TAP, and the
-    /// messages on the stack's socket carry descriptors.
+    /// Calls a closure when a descriptor is readable, without reading from it. A plain read won't do: only the stack's process
+    /// may read the TAP device, and the messages on the stack's socket carry descriptors.
     private final class ReadableHandler: SocketHandler {
         private let body: () -> Void
         init(_ body: @escaping () -> Void) { self.body = body }
@@ -168,8 +169,8 @@ package final class StackClient {
         sendCommand(.answer(StackConnectionID(number: number), answer))
     }
 
-    /// Lets the stack accept connections to `endpoint` without querying the delegate, until `withdraw`. Has no effect if there
-    /// are too many endpoints.
+    /// Lets the stack accept connections to `endpoint` without querying the delegate, until `removePreauthorization` is called.
+    /// Has no effect if too many endpoints are already preauthorized.
     package func preauthorizeConnections(to endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialableAddress(endpoint.address) else {
             return
@@ -239,8 +240,8 @@ package final class StackClient {
         if let tuple = FourTuple(source, destination) { sendCommand(.finish(tuple)) }
     }
 
-    /// Allows TCP and UDP flows to `endpoint` until the given time. A nil time means until revoked, and is used for addresses
-    /// listed in the configuration, which may also be private or this host's.
+    /// Allows TCP and UDP flows to `endpoint` until the time `until`, or until revoked if that is nil. Callers pass nil for
+    /// addresses that the configuration lists. Those addresses may also be private, or belong to this host.
     ///
     /// - Returns: false for IPv6, for an address that can't be allowed in this way, or if the allow-list is full.
     @discardableResult
@@ -249,7 +250,7 @@ package final class StackClient {
         let wanted = [FlowProtocol.tcp, .udp].map { EgressAllowanceKey(endpoint: endpoint, flowProtocol: $0) }
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
-        // A private address can't get a new time-limited allowance, but an existing allowance may be given an expiry.
+        // A private address can't be added to the allow-list with an expiry. If the address is already listed, its entry may get one.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false
         case .inward, .outward: break
         }

@@ -33,7 +33,7 @@ package struct AnnouncementStore: Sendable {
         package let bytes: [UInt8]
         package let id: UpdateID
         package let expires: MonotonicTime
-        /// Whether the announcement only repeats its predecessor.
+        /// Whether this announcement only renews the instance's previous announcement on this topic.
         package let isRenewal: Bool
         fileprivate let arrived: MonotonicTime
         fileprivate let ageAtArrival: MonotonicTime.Duration
@@ -363,9 +363,9 @@ extension AnnouncementStore {
         memories[instance] = memory
     }
 
-    /// Frees space by dropping expired instance records. If that isn't enough, also drops the oldest instances that are no longer
-    /// announced, up to a quarter of the capacity. At worst, a peer that missed such an instance's exit dials it in vain until
-    /// its announcement expires.
+    /// Frees space by dropping expired instance records. If that isn't enough, also drops the records of the oldest instances
+    /// that are no longer announced, up to a quarter of the capacity. At worst, a peer that missed the exit of a dropped instance
+    /// keeps dialling that instance until its announcement expires.
     private mutating func evictOldestInstances(at now: MonotonicTime) {
         memories = memories.filter { !$0.value.isExpired(at: now) }
         let quarter = max(1, capacity.instances / 4)
@@ -378,10 +378,10 @@ extension AnnouncementStore {
 // MARK: - Tombstones and expiry
 
 extension AnnouncementStore {
-    /// Applies a tombstone, and removes the announcements that it cancels. Returns nil if an equal or newer tombstone is already
-    /// stored, or if the instance can't have any announcements.
+    /// Applies a tombstone (an instance's signed exit notice), and removes the announcements that it cancels. Returns nil if an
+    /// equal or newer tombstone is already stored, or if the instance can't have any announcements.
     ///
-    /// - Parameter chain: the verified chain of the leaf that signed the tombstone.
+    /// - Parameter chain: the verified chain of the leaf certificate that signed the tombstone.
     package mutating func applyTombstone(
         _ bytes: [UInt8], chain: VerifiedCertificateChain, at now: MonotonicTime
     ) throws(AnnouncementStoreError) -> StoredTombstone? {
@@ -396,7 +396,8 @@ extension AnnouncementStore {
         {
             return nil
         }
-        // Retain the tombstone for a full announcement lifetime, because the last node to receive an announcement holds it that long.
+        // Retain the tombstone for a full announcement lifetime, because another node may hold a cancelled announcement for that
+        // long after receiving it.
         try recordIncarnation(
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
@@ -424,7 +425,7 @@ extension AnnouncementStore {
                     item.instance, incarnation: item.incarnation, until: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
-            // Skip tombstones of instances that couldn't announce on any topic, which earlier nodes also saved.
+            // Skip the tombstone if the instance's certificate allows no topic to announce on. Earlier nodes saved such tombstones too.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
                 let chain = try? addCertificateChain(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }

@@ -14,7 +14,7 @@ package struct Decision: Hashable, Sendable {
     package let isAllowed: Bool
     package let rule: String
     package let reason: CloseReason
-    /// The rule by which a policy in audit mode would deny the flow.
+    /// If the policy is in audit mode, the rule that would deny this flow if the policy were enforced.
     package var objection: String?
 
     package static func allow(_ rule: String) -> Decision {
@@ -41,7 +41,7 @@ package struct Authorizer {
 
     package struct OwnCertificateState: Hashable {
         package var notAfter: WallTime
-        /// The newest policy that this sidecar's certificate refers to. No older policy is used for decisions.
+        /// The newest policy version that this sidecar's certificate refers to. The sidecar uses no older version for its decisions.
         package var head: PolicyHead
         @Boxed package var subject: PolicySubject
         /// The trust domain's ID, from which the initial policy head is derived before any policy exists.
@@ -65,8 +65,8 @@ package struct Authorizer {
         package var statedAt: MonotonicTime
         /// Whether the peer has ever reported the same policy version (head) as this sidecar.
         package var hasAgreed: Bool
-        /// The time at which the lease expires: one lease period after the peer last reported a matching policy head, or after
-        /// the session began if it hasn't yet.
+        /// The time at which the session's lease expires. The lease lasts one lease period from the peer's last report of a
+        /// matching policy version (head), or from the session's start if there was no such report.
         package var leaseEnd: MonotonicTime
 
         package init(
@@ -119,12 +119,12 @@ package struct Authorizer {
     /// invalidates no existing permit.
     package mutating func extendPolicyFreshness(until end: MonotonicTime?) { policy?.freshUntil = end }
 
-    /// Increments the decision epoch after another input of authorization has changed, such as a peer's verdict or a
-    /// certificate's expiry.
+    /// Invalidates the permits of all flows by incrementing the decision epoch. Call this when an input that the authorizer
+    /// doesn't store has changed, such as a peer's verdict on a port or a certificate's expiry.
     package func invalidatePermits() { gate.advanceEpoch() }
 
-    /// The policy versions (heads) that this sidecar reports. A peer must match one of them. There is more than one if several
-    /// policies are in force together.
+    /// The policy versions (heads) that this sidecar reports to its peers. A peer's version must match one of them. The list has
+    /// several entries if several policies are in force together.
     package var policyHeads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
@@ -140,7 +140,7 @@ package struct Authorizer {
     }
 }
 
-/// The parts of a config that each flow is checked against, with the rules' names as records print them.
+/// The parts of a config that each flow is checked against. Each rule is paired with its name as it appears in flow records.
 private struct ConfiguredRules {
     let calls: [(WorkloadConfiguration.CallRule, name: String)]
     let accepts: [(WorkloadConfiguration.AcceptRule, name: String)]
@@ -175,7 +175,7 @@ extension Authorizer {
     }
 
     /// Decides from the configuration and the policy whether `peer` may use `port`. Unlike `mayAccept`, ignores certificate
-    /// expiry and the session's lease, which the peer's sidecar tracks itself.
+    /// expiry and the session's lease. The peer's sidecar tracks both of those itself.
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
@@ -223,8 +223,8 @@ extension Authorizer {
         return decision
     }
 
-    /// Returns the policy's denial of state replication with `peer`, or nil if it is allowed. Policy rules apply only to flows,
-    /// but revocations, locks and missing beacons also stop replication.
+    /// Returns a denial if the policy forbids state replication with `peer`, and otherwise nil. Policy rules apply only to flows.
+    /// Replication is stopped by revocations, locks on an identity, and missing freshness beacons.
     package func replicationDenial(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if lacksRequiredPolicy { return .deny("policy \(standing.head.epoch) hasn't come yet") }
@@ -234,8 +234,8 @@ extension Authorizer {
         return .deny(verdict.rule ?? "policy", verdict.reason)
     }
 
-    /// Returns a denial if a certificate is missing or has expired, if the two ends haven't agreed on a policy version, or if the
-    /// lease has expired. Otherwise returns nil.
+    /// Checks the session with `peer`. Returns a denial if a certificate is missing or has expired, if the two sidecars haven't
+    /// agreed on a policy version, or if the session's lease has expired. Otherwise returns nil.
     package func sessionDenial(of peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }

@@ -1,10 +1,10 @@
-// The request and response of the session in which a guest joins at any host. The session's secret is derived from the token's
-// public key (its verifier).
+// The request and response with which a guest (a container) joins the domain through any host. The secret of their session is
+// derived from the guest token's public key (its verifier).
 
 import Identity
 import Primitives
 
-/// A request for a certificate, signed with the token's key: `[1, trust request, time]`.
+/// A guest's request for an issuer certificate, signed with the guest token's key. Encoded as `[1, trust request, time]`.
 package struct GuestRequest: Hashable, Sendable {
     package let trustRequest: IssuerCertificateRequest
     package let time: WallTime
@@ -38,11 +38,12 @@ package struct GuestRequest: Hashable, Sendable {
 
 /// A host's response to a `GuestRequest`, encoded as `[1, answer, [statement…], is final]`.
 package struct GuestAnswer: Hashable, Sendable {
-    /// The admission or refusal. An admission contains the trust bundle from the time of the token's creation.
+    /// Whether the guest is admitted or refused. An admission contains the trust bundle as it was when the guest token was created.
     package let answer: JoinAnswer
-    /// The signed statements about manager changes since the token was created, with which the guest verifies a newer manager's root.
+    /// The signed statements about changes of managers since the guest token was created. The guest uses them to verify the root
+    /// certificate of a newer manager.
     package let statements: [ManagerStatement]
-    /// Whether the guest shouldn't ask other hosts, which may not know of a cancellation yet.
+    /// Whether the guest should stop instead of asking other hosts. Those hosts may not know yet that the token was cancelled.
     package let isFinal: Bool
 
     package init(_ answer: JoinAnswer, statements: [ManagerStatement] = [], isFinal: Bool = false) {
@@ -73,8 +74,9 @@ package struct GuestAnswer: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// Returns the trust bundle that a guest derives by applying later manager statements, or this bundle if they can't be
-    /// applied. A takeover by any standby is accepted, because a joining guest can't tell whether the managers were unreachable.
+    /// Returns this trust bundle updated with later statements about manager changes, or unchanged if they can't be applied. Any
+    /// standby's promotion to manager (takeover) is accepted, because a joining guest can't tell whether the managers were
+    /// unreachable.
     package func applyingStatementsAsGuest(_ statements: [ManagerStatement]) -> TrustBundle {
         let next: TrustBundle? = try? applying(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
@@ -83,7 +85,7 @@ extension TrustBundle {
     }
 
     /// Returns whether the certificate was signed by an active root whose manager isn't revoked. The policy revokes a manager
-    /// shortly before its root is retired, so that guests have time to get certificates from other managers.
+    /// shortly before that manager's root is retired. The interval gives guests time to get certificates from other managers.
     package func isSignedByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
         isSignedByActiveRoot(certificate)
             && !roster.managers.contains {

@@ -38,7 +38,7 @@ package enum ClientMessage: Hashable, Sendable {
     case zone(Zone?)
     /// Registers a guest token's secret, for `mesh invite --guests`. The reply is `status` or `refused`.
     case inviteGuests(InvitationSecret, addresses: [JoinToken.Address] = [])
-    /// `mesh hosts --guests`: asks for the guests whose key IDs follow this one.
+    /// Requests the next page of the guest list, starting after the given key ID, for `mesh hosts --guests`.
     case guests(after: [UInt8])
     case unknown(kind: UInt64)
 }
@@ -57,23 +57,24 @@ package enum NodeMessage: Hashable, Sendable {
     /// A message about the signed policy, as in `ClientMessage.policy`.
     case policy(PolicyMessage)
     case hosts([KnownHost])
-    /// To sidecars: the node's endpoints and the relays through which other hosts reach them, and the host's zone. Empty lists
-    /// withdraw the earlier ones.
+    /// To sidecars: the node's endpoints, the relays through which other hosts reach those endpoints, and the host's zone. An
+    /// empty list withdraws the list that was sent before.
     case reachable([Endpoint], relays: [Endpoint] = [], zone: Zone? = nil)
     case reach(ReachabilityMessage)
     /// Between nodes: asks the receiver to test whether it can connect to this port at the sender's source address.
     case probe(port: UInt16)
     /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
-    /// Between nodes: a `IssuerCertificateRequest` from an issuer that asks to renew its certificate. The reply is `renewed`.
+    /// Between nodes: an encoded `IssuerCertificateRequest`, with which a host asks to renew its issuer certificate. The reply is
+    /// `renewed`.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
     case overlay(GossipControlMessage)
     /// Between nodes: an encoded `ManagerStatement`.
     case manager(statement: [UInt8])
-    /// The sequence number of this node's trust bundle. A sidecar with an older bundle renews its certificate, and a neighboring
-    /// node resends what this node may have refused.
+    /// The sequence number of the sending node's trust bundle. A sidecar with an older bundle responds by renewing its
+    /// certificate. A neighbouring node responds by resending what the sender may have refused.
     case trust(sequence: UInt64)
     /// Between nodes: the sender's wall-clock time, so that clock skew can be reported.
     case clock(WallTime)
@@ -369,7 +370,7 @@ extension NodeMessage {
 }
 
 extension CBORFields {
-    /// Reads a message of a node or its issuer, which fits into one frame.
+    /// Decodes a message of a node or of its issuer process. The message may be at most one node frame long.
     package static func decodeNodeMessage(_ bytes: [UInt8], of structure: String) throws(CBORError) -> (
         kind: UInt64, fields: CBORFields
     ) {

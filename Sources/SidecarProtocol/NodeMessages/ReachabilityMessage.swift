@@ -9,17 +9,17 @@ package enum ReachabilityMessage: Hashable, Sendable {
     case request(RoutedCallbackRequest)
     /// To the callee: a callback request, with the issuer key ID and the endpoints of the caller's host.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-    /// Between nodes: asks the receiver to accept connections for these callees and report each one. The list replaces all
-    /// earlier ones if `isAll` is true, and otherwise adds to them.
+    /// Between nodes: asks the receiver to act as a relay, accepting connections for these callees and reporting each connection.
+    /// If `isAll` is true, the list replaces all earlier lists; otherwise it adds to them.
     case relayMe([RelayedCallee], isAll: Bool)
     /// The reply to `relayMe`: whether the node is willing to relay.
     case relays(Bool)
-    /// Between nodes: a connection to this instance is waiting at the sender, which acts as its relay.
+    /// Between nodes: the sender, as the relay of this instance, has accepted a connection that is waiting for the instance.
     case waits(CallbackID, for: InstanceID)
     /// To the callee: an inbound connection is waiting at a relay with these endpoints.
     case fetch(CallbackID, at: [Endpoint])
-    /// To a caller: the complete list of reachable hosts that relay connections, and whether this host accepts inbound
-    /// connections even if it also announces relays.
+    /// To a calling sidecar: the complete list of reachable hosts that can relay its connections. `isOpen` is whether the
+    /// sidecar's own host accepts inbound connections, even if that host also announces relays.
     case detours([Endpoint], isOpen: Bool)
 }
 
@@ -46,7 +46,8 @@ package struct RoutedCallbackRequest: Hashable, Sendable {
     }
 }
 
-/// The values by which a relay recognizes the first handshake message of a connection to a callee on another host.
+/// Identifies a callee on another host to its relay. The relay uses these values to recognize, from the first handshake message,
+/// that a connection is meant for that callee.
 package struct RelayedCallee: Hashable, Sendable {
     package var topic: TopicID
     package var tagKey: [UInt8]

@@ -13,7 +13,7 @@
 import Identity
 import Primitives
 
-/// The data that a signature line in a records file signs. The instance, incarnation and time are also fields of that line.
+/// The data that is signed by a signature line in a flow records file. That line also contains the instance, incarnation and time.
 package struct FlowLogSignedStatement: Hashable, Sendable {
     /// Why the signature was written at this point.
     package enum SigningReason: String, Hashable, Sendable, CaseIterable {

@@ -31,8 +31,8 @@ package struct TCPPacingState: Sendable {
         }
     }
 
-    /// The maximum number of bytes that one flow sends before the next flow's turn. This size fits into one record and one
-    /// maximum-size kernel packet, whereas 64 KiB would need two of each.
+    /// The maximum number of bytes that one flow sends before the next flow's turn. This size fits into one encrypted session
+    /// record and one maximum-size kernel packet, whereas 64 KiB would need two of each.
     package static let turnBytesMaximum = 65_000
     package static let turnBytesMinimum = 4_096
     private static let turn = MonotonicTime.Duration.milliseconds(5)

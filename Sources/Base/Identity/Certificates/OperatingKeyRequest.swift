@@ -1,7 +1,8 @@
 // Certification of the keys with which a host administers its domain: its policy key and its operator key.
 //
-// An offline root signs requests manually, as it does for a host's issuer (TrustExchange), but returns only the certificate. A
-// root that is stored on a host signs automatically for the hosts that it admitted (HostRegister).
+// If the root key is offline, its holder signs requests manually, as for a host's issuer (see TrustExchange), but returns only
+// the certificate. If the root key is stored on a host, requests from the hosts that it admitted are signed automatically (see
+// HostRegister).
 
 import Primitives
 
@@ -10,13 +11,13 @@ package struct OperatingKeyRequest: Hashable, Sendable {
     /// The requester's trust domain. A root signs only for its own domain.
     package let domain: TrustDomainID
     package let key: SigningPublicKey
-    /// The issuer key of the host that stores `key`. The encoded request carries that issuer's signature of `key`. Nil in
-    /// requests of earlier releases.
+    /// The public issuer key of the host that stores `key`, or nil in requests of earlier releases. The encoded request carries
+    /// that issuer's signature of `key`.
     package let host: SigningPublicKey?
     /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?
-    /// The key's previous certificate, with which any manager can renew it. In a request that offers a root key, this is the
-    /// root's self-signed certificate.
+    /// The previous certificate of `key`, which lets any manager renew the certificate. If `key` is a root key that the request
+    /// offers, this is that root's self-signed certificate.
     package let former: Certificate?
 
     package init(
@@ -43,8 +44,8 @@ package struct OperatingKeyRequest: Hashable, Sendable {
     /// Returns the signed, encoded request.
     ///
     /// - Parameters:
-    ///   - key: the key pair whose public key is `self.key`.
-    ///   - issuer: the key pair whose public key is `host`.
+    ///   - key: the key pair to be certified, which signs the request. The public key must be `self.key`.
+    ///   - issuer: the host's issuer key pair, which signs `self.key`. The public key must be `host`.
     package func signed(by key: SigningKeyPair, hostIssuer issuer: SigningKeyPair? = nil) -> [UInt8] {
         var written = VersionedFields()
         written.known[FieldKey.domain] = .bytes(domain.bytes)

@@ -138,7 +138,7 @@ extension ConfigurationKey {
                 }
                 return .fields(fields)
             },
-            // A flag replaces the file's entry for the same caller.
+            // An entry from a command-line flag replaces the config file's entry for the same caller.
             replaces: { $0.from == $1.from },
             read: { (text, names) throws(ConfigurationError) in
                 try WorkloadConfiguration.AcceptRule(

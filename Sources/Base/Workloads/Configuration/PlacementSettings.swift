@@ -32,7 +32,8 @@ package struct PlacementSettings: Hashable, Sendable {
         }
 
         /// Returns whether a host whose label has the value `own` meets the constraint. `hosts: [a, b]` is encoded as the single
-        /// constraint `host=a/b`, which either host meets. Earlier releases parse that constraint, but no host meets it there.
+        /// constraint `host=a/b`, which both `a` and `b` meet. Earlier releases can parse that constraint, but consider no host
+        /// to meet it.
         package func isMet(byLabelValue own: String?) -> Bool {
             let isAlternative: Bool =
                 label == "host" && value.split(separator: "/").contains { $0 == own ?? "" }
@@ -61,7 +62,8 @@ package struct PlacementSettings: Hashable, Sendable {
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [Site] = []
-    /// The time at which the workload first claimed each of its published ports and site addresses, keyed by `IngressClaim.key`.
+    /// The time at which the workload first claimed each of its published ports and each address of its sites (HTTPS names). The
+    /// key is `IngressClaim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
@@ -156,8 +158,8 @@ extension ConfigurationGrammar {
 }
 
 extension ConfigurationKey {
-    /// Merges the plain host names in the `hosts` key into one entry, because they are alternatives, whereas separate entries
-    /// must all match.
+    /// For the `hosts` key, merges the plain host names into one entry such as `a/b`. The names are alternatives, but a host
+    /// would have to match all separate entries.
     package func mergingHostNames(_ texts: [String]) -> [String] {
         let names: [String] =
             name == "hosts" ? texts.filter { !$0.isEmpty && !$0.contains("=") && !$0.hasPrefix("!") } : []
@@ -182,7 +184,7 @@ extension PlacementSettings {
         let updates = update != Schedule() || !sites.isEmpty || !claims.isEmpty
         let isLonger = range != nil || budget != nil || data != VolumeDataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
-        // The remaining fields are extensions, which earlier versions don't read.
+        // The fields in `later` were added to the format afterwards, and earlier versions don't read them.
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
         if data != VolumeDataSettings() || updates { later.append(data.item) }
         if updates { later.append(update == Schedule() ? .null : update.item) }

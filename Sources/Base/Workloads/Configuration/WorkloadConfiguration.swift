@@ -51,7 +51,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package enum Datapath: String, Hashable, Sendable { case auto, veth, slirp }
     package enum Consistency: String, Hashable, Sendable {
         case none, eventual, strong
-        /// The replica votes on the changes of a strong state, but stores none of its data.
+        /// The replica takes part in the votes of a strongly consistent state store, but stores none of the data.
         case witness
     }
 
@@ -78,8 +78,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     package struct CallRule: Hashable, Sendable {
         package var target: WorkloadName
-        /// The callee's port; nil for any port that the callee permits. If a port is given, the sidecar listens on it from the
-        /// start, and connections wait until the callee is available.
+        /// The callee's port; nil for any port that the callee permits. If a port is given, the caller's sidecar listens on that
+        /// port from startup, and connections wait until the callee is available.
         package var port: UInt16?
         package init(target: WorkloadName, port: UInt16?) {
             self.target = target
@@ -109,7 +109,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var egress: [Egress]
     /// The host ports that are forwarded to the workload.
     package var publish: [PortPublication] = []
-    /// The pub/sub channels that this workload publishes to other workloads, and those that it subscribes to from them.
+    /// The pub/sub channels that this workload shares with other workloads: `publishes` for sending, and `subscribes` for receiving.
     package var publishes: [ChannelRule] = []
     package var subscribes: [ChannelRule] = []
     package var datapath: Datapath
@@ -353,7 +353,7 @@ extension WorkloadConfiguration {
         try decodeOptionalFields(fields)
     }
 
-    /// Decodes the keys that are absent from the canonical forms of earlier versions.
+    /// Decodes the optional fields, which the encodings of earlier versions don't contain.
     private mutating func decodeOptionalFields(_ fields: CBORFields) throws(CBORError) {
         if fields.has(FieldKey.records) {
             records = try fields.enumCase(FieldKey.records, "records")

@@ -1,8 +1,9 @@
 // Detects AAAA queries that accompany an A query for the same name.
 //
-// A callee is one server, whichever of its two addresses is used. A program that got both would treat it as two: it would count
-// failures for each, and might reach an FTP server over a family that the server doesn't support. So a program that asks for both
-// gets only one. Resolvers send both queries from one socket, with the A query first.
+// A callee has an IPv4 and an IPv6 address, but is one server. A program that got both addresses would treat the callee as two
+// servers: it would count failures for each, and might reach an FTP server over an address family that the server doesn't
+// support. So a program that asks for both addresses gets only one. Resolvers send both queries from one socket, with the A query
+// first.
 
 import Identity
 import Primitives

@@ -1,6 +1,7 @@
 // Divides one sidecar's connection limit among its published ports.
 
-/// A connection limit. Half of it is reserved for the ports in equal parts, and the other half is first come, first served.
+/// A connection limit that several ports share. Half of the limit is reserved, in an equal part for each port. The other half is
+/// first come, first served.
 package struct PortConnectionQuota: Sendable {
     private let maximum: Int
 

@@ -5,10 +5,11 @@
 //
 //   idle ── due ──► running ── exited ──► idle, either with a restart delay that doubles, or permanently
 //
-//   A program that depends on others is started once they have started, or have exited with code 0.
+//   A program with dependencies is started once those programs have started, or have exited with code 0.
 //
-//   Once the programs that `ends` names have exited permanently, all others are asked to stop, and after a timeout the workload
-//   exits even if some still run. A request to stop the workload goes to each program, and none is restarted.
+//   The `ends` setting names the programs whose exit ends the workload. Once they have exited permanently, all other programs are
+//   asked to stop. After a timeout, the workload exits even if some programs still run. A request to stop the workload goes to
+//   each program, and no program is restarted.
 
 import Identity
 import Primitives

@@ -1,5 +1,5 @@
-// The outline and the salt of a spec. The outline is the part that every host of a domain may read. The salt keeps the spec's
-// version hash from revealing the other parts.
+// The outline and the salt of a workload's spec. The outline is the unencrypted part, which every host of a domain may read. The
+// salt is a random value that keeps the spec's version hash from revealing the encrypted parts.
 
 import Primitives
 
@@ -7,7 +7,8 @@ extension WorkloadSpec {
     private static let outlineText = Array("sealed".utf8)
     private static let saltPrefix = Array("# salt ".utf8)
 
-    /// Whether this is only the public outline of an encrypted spec. An outline can't be used to start anything.
+    /// Whether this value holds only the unencrypted fields (the outline) of an encrypted spec. A workload can't be started from
+    /// an outline.
     package var isOutline: Bool { configuration == WorkloadSpec.outlineText }
 
     /// Returns the part of the spec that every host may read. Only the fields listed here are included, so a new field stays
@@ -36,7 +37,8 @@ extension WorkloadSpec {
         open.placement.claims = placement.claims
         open.placement.data.backup = nil
         open.placement.data.exceptions = VolumeDataSettings.ExcludedMounts()
-        // Include the backup destination, because the host that stores the backups may not be allowed to run the workload.
+        // Include the backup destination. The host that stores the backups may not be allowed to run the workload, and then sees
+        // only the outline.
         if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()
             kept.repository = backup.repository

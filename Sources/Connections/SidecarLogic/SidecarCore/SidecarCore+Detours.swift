@@ -4,12 +4,12 @@
 //
 //     dial ──(no response from the callee's endpoints)──▶ its announced relays ──▶ other reachable hosts
 //
-//   A host that can reach the callee's host forwards the connection; the others close it. Each dial therefore
-//   tries a different subset of the hosts.
+//   A host that is tried as a relay forwards the connection if it can reach the callee's host, and otherwise closes the
+//   connection. Each dial therefore tries a different subset of the hosts.
 //
-//   Replicas exchange messages every second. A path can fail without notice, so a replica that is silent for
-//   longer is dialled in parallel to its session. The new session replaces the old one, whatever its path.
-//   Replicas of the domain store are mostly idle, so their sidecars send a probe first.
+//   Replicas exchange messages every second. A path can fail without notice, so a replica that is silent for longer is dialled
+//   again while its session stays open. The new session replaces the old one, whatever its path. Replicas of the domain store are
+//   mostly idle, so their sidecars send a probe before dialling again.
 
 import Identity
 import Primitives
@@ -63,8 +63,8 @@ extension SidecarCore {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
 
-    /// The multiplier for redial delays, which grows with the size of the domain. All hosts redial a silent host, and could
-    /// worsen its overload.
+    /// The multiplier for the delay before a silent replica is redialled. For the domain store it grows with the domain's size,
+    /// because all hosts redial a silent host and could worsen that host's overload.
     var backoffFactor: UInt64 {
         UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1)
     }
@@ -106,9 +106,9 @@ extension SidecarCore {
 extension Limits {
     /// The number of hosts that a dial tries as relays, in addition to the callee's announced relays.
     static let detoursTried = 4
-    /// How long a replica may be silent before it is dialled again. The time doubles with each unanswered dial, up to four times.
+    /// How long a replica may be silent before it is dialled again. Each unanswered dial doubles this time, for at most four doublings.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
-    /// The number of connected domain store replicas for which `backoffFactor` increases by one.
+    /// `backoffFactor` increases by one for every this many connected replicas of the domain store.
     static let replicasPerSilence = 8
     /// How long a domain store replica may be silent before it is probed. Exceeds the heartbeat interval.
     static let replicaProbeDelay = MonotonicTime.Duration.milliseconds(1_200)

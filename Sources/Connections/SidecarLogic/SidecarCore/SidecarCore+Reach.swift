@@ -1,16 +1,17 @@
-// Callbacks and relays for callees that can't be dialled directly, and upgrades to a direct path.
+// Callbacks and relays for callees that can't be dialled directly, and upgrades to a direct path. In a callback, the callee opens
+// the connection to the caller.
 //
 // Theory of operation
 //
 //     dial ──(no response in `callTimeout`)──▶ callback request ──▶ callee connects ──▶ we start a handshake
 //       └──(still no response)──▶ the callee's relays, which the same dial tries last
 //
-//   A callback is requested only if this host accepts inbound connections. The relays are the callee's, plus
-//   other reachable hosts (+Detours). The first session established cancels the other attempts. A direct
-//   session replaces a relayed one for new flows; existing flows stay on the relayed session.
+//   A callback is requested only if this host accepts inbound connections. The dial tries the callee's own relays, plus other
+//   reachable hosts (see SidecarCore+Detours.swift). The first session established cancels the other attempts. A direct session
+//   replaces a relayed one for new flows; existing flows stay on the relayed session.
 //
-//   A callee calls back only accepted callers, only at addresses that the caller's host announces, and never
-//   at its own host or a link-local address.
+//   A callee calls back only callers that it accepts, and only at addresses that the caller's host announces. The callee never
+//   connects to its own host or to a link-local address.
 
 import Identity
 import Primitives
@@ -74,7 +75,7 @@ extension SidecarCore {
 
     /// Builds the callback request for the `askForCall` effect, or returns nil if the request is no longer needed.
     ///
-    /// - Parameter number: a random value that is unique to this request, as is the ephemeral key.
+    /// - Parameter number: a random ID. Both this ID and the `ephemeral` key must be unique to this request.
     package func makeCallbackRequest(
         for id: LinkID, _ number: CallbackID, ephemeral: X25519KeyPair, at now: Now
     ) -> RoutedCallbackRequest? {
@@ -165,7 +166,7 @@ extension SidecarCore {
         path != .relayed && links[old]?.path == .relayed
     }
 
-    /// Reactivates a retired session after the session that replaced it has closed.
+    /// Puts a superseded (retired) session back into use after `link`, the session that replaced it, has closed.
     mutating func reactivateRetiredSession(insteadOf link: Link) {
         guard !link.isRetired, let instance = link.session?.certificate.instance else { return }
         let old = links.keys.sorted().first {
@@ -253,7 +254,8 @@ extension Limits {
     /// How long a dial may take before a callback is requested. Quadruples with each request.
     static let callTimeout = MonotonicTime.Duration.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
-    /// How long to wait for a callback before trying relays. Without a callback, `callTimeout` applies.
+    /// How long a dial waits for the callee's callback before trying relays. If no callback can be requested, the dial waits for
+    /// `callTimeout` instead.
     static let relayTimeout = MonotonicTime.Duration.milliseconds(1_000)
     /// The delay before a relayed session retries the direct path. Doubles with each attempt.
     static let directPathRetryDelay = MonotonicTime.Duration.seconds(5)

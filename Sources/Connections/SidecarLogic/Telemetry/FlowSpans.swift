@@ -55,7 +55,7 @@ package enum FlowSpans {
     /// Returns the record's 16-byte trace ID. The ID must not be all zeros, which means no trace.
     package static func traceID(of record: FlowRecord, source: SpanEmitter) -> [UInt8] {
         if let flow = record.flow { return flow.bytes }
-        // Without a session the two ends share no flow ID, so derive a trace ID that only this end uses.
+        // This flow had no session, so its two ends share no flow ID. Derive a trace ID that only this end uses.
         let told =
             "\(record.time.milliseconds) \(record.direction.rawValue) \(record.port) "
             + "\(record.source.endpoint?.description ?? "") \(record.destination.endpoint?.description ?? "") "
@@ -102,7 +102,7 @@ extension ProtobufWriter {
         guard let reason = record.reason, reason != .finished else { return }
         writeField(15) { status in
             status.writeField(2, text: reason.name)
-            // Set STATUS_CODE_ERROR, except if the workload reset its own flow or left it idle, which isn't a mesh error.
+            // Set STATUS_CODE_ERROR, unless the workload reset its own flow or left it idle. Neither case is an error of mesh.
             if reason != .workloadReset, reason != .idle { status.writeField(3, varint: 2) }
         }
     }

@@ -49,8 +49,8 @@ struct IssuerProcess {
 
     /// Watches the listener for the next client while no issuer is running. Returns false if the watch couldn't be set up.
     mutating func watchListenerForClient(_ watch: ProcessExitWatcher) -> Bool {
-        // A listener can be watched like a pidfd, because both become readable. Pass a duplicate, because the watch closes its
-        // descriptor.
+        // The exit watcher can watch the listening socket in place of a pidfd, because both signal by becoming readable. Pass a
+        // duplicate, because the watcher closes the descriptor that it is given.
         clientToken = watch.watch(pidfd: fcntl(listener, F_DUPFD_CLOEXEC, 0))
         return clientToken != nil
     }

@@ -1,5 +1,5 @@
-// Sends batches of deployment orders. The runner applies a batch atomically, and only if the orders to be replaced are still the
-// expected ones.
+// Sends batches of deployment orders. The runner applies a batch atomically, and only if each workload's current order is still
+// the one that the batch expects to replace.
 
 import HostSupport
 import Identity
@@ -11,11 +11,11 @@ import Workloads
 extension DomainHosts {
     package struct BatchEntry {
         package let subject: PlacementOrder.Subject
-        /// The order that this one is expected to replace; nil if the workload is expected to have none.
+        /// The deployment order that this entry expects to replace; nil if the workload is expected to have none.
         package let expected: PlacementOrder.Subject?
-        /// The order that replaces this one if the new version fails during its trial.
+        /// The deployment order to fall back to if the new version fails during its trial period.
         package var fallback: PlacementOrder.Subject?
-        /// The signed order that `mesh rollback` should return to.
+        /// The signed deployment order that `mesh rollback` should return to.
         package var former: [UInt8]?
         /// This and the following fields are copied into the `PlacementOrder`, which documents them.
         package var stopTimeout: MonotonicTime.Duration?
@@ -37,8 +37,8 @@ extension DomainHosts {
         return PlacementOrder(accepted: bytes)
     }
 
-    /// Returns the timestamp that a batch of these orders would get. If two batches are concurrent, the later one wins for all
-    /// workloads that both name.
+    /// Returns the timestamp that a batch of these deployment orders would get. If two concurrent batches name the same
+    /// workloads, the batch with the later timestamp wins for all of them.
     package func nextTimestamp(for subjects: [PlacementOrder.Subject]) -> WallTime {
         subjects.map { makeOrder($0).issuedAt }.max() ?? WallTime.current()
     }

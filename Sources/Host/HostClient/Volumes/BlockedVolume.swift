@@ -1,5 +1,5 @@
-// A blocked volume and the user's options. No program may start on the volume, because it doesn't contain the data that its
-// service last had.
+// Describes a blocked volume, and how the user can unblock it. A volume is blocked if it doesn't contain the data that its
+// service last had. No program may start on such a volume.
 
 import AgentLogic
 import HostSupport
@@ -18,10 +18,11 @@ package struct BlockedVolume {
     private let home: String
     private let copies: RankedVolumeCopies
     private let copy: RankedVolumeCopies.Copy?
-    /// Whether another host has used the volume in a later epoch, as after a restore on the other side of a partition.
+    /// Whether the volume has since been used with another host as its home (in a later epoch), for example after a restore on
+    /// the other side of a network partition.
     private let hasLaterHome: Bool
 
-    /// Finds the first of `volumes` that is blocked on their home host. Fails if none is.
+    /// Describes the first of `volumes` that is blocked on the host `home`. Returns nil if none is blocked.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
         guard !volumes.isEmpty else { return nil }
         let own: String = try hosts.placedWorkloads().host
@@ -80,7 +81,7 @@ package struct BlockedVolume {
     }
 
     package var advice: [String] {
-        // With `behind` and `emptied`, the directory has its marker file, so the right disk is mounted.
+        // For the reasons `behind` and `emptied`, the directory still has its marker file, which shows that the right disk is mounted.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
             mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []
@@ -98,8 +99,8 @@ package struct BlockedVolume {
                 "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]
         }
-        // For a bind mount, put the mount advice last, because users replace project directories more often than they mount disks
-        // there.
+        // For a bind mount, put the advice to mount a disk last. Users replace project directories more often than they mount
+        // disks there.
         return location.isEmpty || hold.reason == .unmounted ? mount + choices : choices + mount
     }
 }

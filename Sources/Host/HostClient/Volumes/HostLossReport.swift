@@ -36,7 +36,7 @@ package struct HostLossReport {
 
     package private(set) var rows: [Row] = []
 
-    /// - Parameter uncopied: returns descriptions of those mounts of a spec whose content would stay on a lost host.
+    /// - Parameter uncopied: given a spec, describes each mount whose content would be left behind if the host were lost.
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.connectIfSynced(paths) {
@@ -53,7 +53,7 @@ package struct HostLossReport {
         let own = DomainHosts(own: runner)
         let groups: [VolumeGroup] = try own.volumeGroups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
-        // Build a status with the volume records, because the status of the local scope has none.
+        // Build a host status that includes the volume records, because the status for this host's local workloads has none.
         let list: PlacedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all

@@ -1,7 +1,8 @@
 // Computes the SHA-256 of images and executables.
 //
 // libcrypto is preferred because it uses the processor's vector or SHA instructions, and libsodium doesn't. The launcher uses
-// libsodium instead of this type, because it also hashes files after entering an image, where it must not load libraries.
+// libsodium instead of this type. The launcher also hashes files after entering a container image, and must not load libraries
+// there.
 
 import Glibc
 import Identity

@@ -11,8 +11,8 @@ struct MisplacedMeshSettingsFinder {
     ]
 
     private(set) var findings: [ComposeFinding] = []
-    /// The source locations, from `sourceLocation(of:)`, of the settings that services use. This includes the settings of a YAML anchor
-    /// that a service refers to.
+    /// The source locations (see `sourceLocation(of:)`) of the `x-mesh` settings that take effect in a service. These include
+    /// settings that a service gets through a YAML anchor.
     private let used: Set<String>
 
     init(_ project: ComposeProject) {
@@ -78,7 +78,8 @@ struct MisplacedMeshSettingsFinder {
 
     private mutating func checkExtensionLocation(_ entry: ComposeValue.Entry, below path: [String]) {
         let name = MisplacedMeshSettingsFinder.name
-        // Data protection defaults are valid in `x-mesh` at the top level, and on a volume for the services that mount it.
+        // Data protection defaults are valid in two other places: the top-level `x-mesh`, and a volume's `x-mesh`, which applies
+        // to the services that mount the volume.
         let defaults: [String] =
             entry.key != name
             ? []

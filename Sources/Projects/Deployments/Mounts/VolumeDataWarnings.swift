@@ -38,8 +38,8 @@ package struct VolumeDataWarnings {
         }
     }
 
-    /// Returns a warning for each external volume that no host has. docker rejects such a file, but earlier releases of mesh ran
-    /// it. The workload therefore still runs, but fails `mesh check` until it is applied again.
+    /// Returns a warning for each external volume that no host has. docker rejects a compose file with such a volume, but earlier
+    /// releases of mesh accepted it. The workload therefore still runs, but fails `mesh check` until the file is applied again.
     package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
         -> [ConfigurationError]
     {
@@ -82,8 +82,8 @@ package struct VolumeDataWarnings {
         }
     }
 
-    /// A warning if the bind mounts are too large for a snapshot. Only mounts that newly get copies or backups are measured,
-    /// because for the rest a failing copy or backup reveals the problem.
+    /// A warning if the bind mounts are too large for a snapshot. Measures only the mounts that get copies or backups for the
+    /// first time. For the other mounts, a failing copy or backup reveals the problem.
     private var largeBindWarnings: [String] {
         let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
         let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in

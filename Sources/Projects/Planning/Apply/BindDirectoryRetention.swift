@@ -1,4 +1,5 @@
-// Keeps a writable bind mount at its previous directory if the project is applied from a checkout that has none of the mount's files.
+// Keeps a writable bind mount pointing at its previous directory when the project is applied from another checkout, if that
+// checkout has none of the mount's files.
 
 import Applications
 import Identity

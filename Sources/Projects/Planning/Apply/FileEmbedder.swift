@@ -53,7 +53,7 @@ struct FileEmbedder {
     }
 
     /// Embeds the files for a standalone host, which needs only the files that mesh generates. A file with a non-root owner is
-    /// embedded only if mesh runs as root, because no other user can recreate it.
+    /// embedded only if mesh runs as root, because only root can recreate a file with that owner.
     private func withFilesEmbeddedForHost(_ applied: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = applied
         var room: Int = Limits.carriedBytesMaximum / 16
@@ -79,7 +79,7 @@ struct FileEmbedder {
             embedFiles(&workload.configuration.programs[index].image.volumes, generated, of: &spec, &room)
         }
         workload.spec = spec
-        // Reset the spec's directory unless a mount has a relative path, because only relative paths depend on it.
+        // Only mounts with relative paths depend on the spec's directory. If there are none, reset the directory to `/`.
         let hasRelativePath: Bool = workload.configuration.images.flatMap(\.volumes).contains { volume in
             if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }
         }
@@ -87,10 +87,10 @@ struct FileEmbedder {
         return workload
     }
 
-    /// Embeds the eligible read-only mounts among `volumes` in the spec.
+    /// Embeds the files of the eligible read-only mounts among `volumes` in the spec.
     ///
-    /// - Parameter generated: the names of the generated volumes. Nil for a workload that was read from a deployment order, whose
-    ///   files are already on disk.
+    /// - Parameter generated: the names of the volumes that mesh generates (see `GeneratedVolume`). Nil if the workload was read
+    ///   from a deployment order, in which case the volumes' files are already on disk.
     private func embedFiles(
         _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ room: inout Int
     ) {

@@ -1,7 +1,8 @@
 // Plans `mesh apply` and `mesh up`.
 //
-// A workload's deployment order has domain scope if this host may operate that name, and host scope otherwise. The scope
-// determines the spec's salt, its home host, and which files are sent with it.
+// A workload is deployed to the whole domain (domain scope) if this host's operator key covers the workload's name. Otherwise it
+// is deployed only to this host (host scope). The scope determines the spec's salt, its home host, and which files are sent with
+// the spec.
 
 import AgentLogic
 import Applications
@@ -71,8 +72,8 @@ struct ProjectPlanner {
         let displaced: [WorkloadName] = orphans.filter { hasAddressConflict($0, of: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removalOperations(of: displaced) {
-            // Defer deleting the orphan's secrets and archives. The replacing service may need them, and has no deployment order
-            // yet that would protect them.
+            // Defer deleting the secrets and archives of the service that was removed from the file. The service that replaces it
+            // may need them, but has no deployment order yet that would prevent their deletion.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
         stopOrphansWriting(to: rollout.newVolumes)
@@ -94,7 +95,8 @@ struct ProjectPlanner {
         facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
     }
 
-    /// Adds the preparatory operations. Each changes the project or the domain, and is therefore followed by `planAgain`.
+    /// Adds the operations that must run before the deployment, such as joining a domain or importing from Docker. These change
+    /// the project or the domain, so each is followed by `planAgain`.
     private func addPreparatoryOperations(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
         func addThenReplan(_ operations: PlannedOperation...) {
             draft.plan.operations += operations + [.planAgain]
@@ -256,7 +258,8 @@ struct ProjectPlanner {
         return try draft.captureOperations { () throws(PlanRefusal) in
             try LifecyclePlanner(draft, options.lifecycle).planDown(orphans, volumes: [])
         }.map { operation in
-            // Report orphans on standard error, because scripts parse standard output for the file's own services.
+            // Report the removal of these services on standard error, because scripts parse standard output and expect only the
+            // services that are in the file.
             guard case .confirmEnd(let name, let scope, let text, _) = operation else { return operation }
             return .confirmEnd(name, scope, report: text, isRemark: true)
         }

@@ -12,7 +12,8 @@ package struct ChangePlan {
     package internal(set) var notes: [String] = []
     /// The workloads of other projects that gain network links to this project.
     package internal(set) var linked: [WorkloadName] = []
-    /// False if planning again after another command's change could delete data or undo that change.
+    /// Whether the command may plan again and retry after a conflict with another command's change. False if a retry could delete
+    /// data or undo that change.
     package internal(set) var mayRepeat: Bool = true
 
     /// The operations, with each `unlessFailed` replaced by the operations that it contains.
@@ -25,8 +26,8 @@ package struct ChangePlan {
 }
 
 package indirect enum PlannedOperation {
-    /// Requests a new plan, because the preceding operations have changed the facts. The operations after this one are only a
-    /// prediction, and aren't run.
+    /// Requests a new plan, because the preceding operations have changed the state that this plan was based on. The operations
+    /// after this one are only a prediction, and aren't run.
     case planAgain
     case joinDomain
     case project(ProjectOperation)
@@ -56,7 +57,7 @@ package indirect enum PlannedOperation {
     case discardData(DataDiscardRequest, host: String?)
     /// Waits until no host's status lists these volumes.
     case awaitDiscard([String])
-    /// Removes the file archives that only these replaced specs referred to.
+    /// Removes the file archives of these replaced specs, except the archives that another spec refers to.
     case sweepArchives([WorkloadSpec])
     /// Removes the secrets, archives and logins of removed workloads.
     case removeFiles([WorkloadSpec])
@@ -90,7 +91,7 @@ package indirect enum ProjectOperation {
 package struct PlannedOrder {
     /// Selects the deployment order that a later `mesh rollback` returns to.
     package enum RollbackTarget {
-        /// Roll back to the deployment order that this one replaces, if the spec changes.
+        /// If the spec changes, the deployment order being replaced becomes the rollback target.
         case replaced
         /// The hosts restore the given deployment order automatically if the new version fails.
         case fallback(PlacementOrder.Subject)
@@ -120,7 +121,8 @@ package struct PlannedOrder {
 /// Describes a wait until a workload runs as its deployment order specifies, and how the result is reported.
 package struct AwaitedState {
     package enum Reason {
-        /// The workload was applied. `isSame` is true if its deployment order is unchanged and its program should already be running.
+        /// The wait follows an apply of the workload. `isSame` is true if the deployment order is unchanged and the program
+        /// should already be running.
         case applied(SpecChange, isSame: Bool)
         case restarted
         case rolledBack
@@ -145,19 +147,21 @@ package struct AwaitedState {
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
     package internal(set) var exitRule: ExitRule = .failsUnlessClean
-    /// Whether the deployment order has a fallback version. Once the new version works, another order is issued to drop the fallback.
+    /// Whether the deployment order names a version to fall back to. Once the new version works, a second deployment order
+    /// removes that fallback.
     package internal(set) var endsFallback: Bool = false
-    /// Whether to accept a replaced data directory if no host has a copy to compare it with.
+    /// Whether to accept a volume directory that was replaced, and unblock the volume, if no host has a copy to compare the
+    /// directory with.
     package internal(set) var acceptsOnlyInstance: Bool = false
     /// Whether the workload starts for the first time since it was created.
     package internal(set) var isFirstStart: Bool = false
-    /// The bind mount directories of a new workload that the user has removed, or that never existed.
+    /// For a new workload, the bind mount directories that never existed or that the user has removed.
     package internal(set) var newDirectories: [String] = []
-    /// Whether a bind mount receives edits or differs from the user's directory, so that reporting "nothing changed" would be
-    /// misleading.
+    /// Whether a bind mount's data is about to receive the user's edits, or differs from the user's directory. Reporting "nothing
+    /// changed" would then be misleading.
     package internal(set) var hasOtherFiles: Bool = false
-    /// The workloads that may be given another home host if their current one rejects them. Empty if this workload's home host is
-    /// fixed.
+    /// The workloads that may be given another home host if their current home host rejects them. Empty if the awaited workload's
+    /// home host is fixed.
     package internal(set) var movable: Set<WorkloadName> = []
 
     init(_ name: WorkloadName, _ scope: OrderScope, _ reason: Reason) {
@@ -168,14 +172,16 @@ package struct AwaitedState {
 
     /// Configures the wait from the command's options.
     ///
-    /// - Parameter others: the specs that may depend on this workload's completion, in which case a clean exit isn't a failure.
+    /// - Parameter others: the specs of possible dependents. If one of them waits for this workload to complete, a clean exit of
+    ///   this workload isn't a failure.
     mutating func applyOptions(
         _ options: LifecycleOptions, for spec: WorkloadSpec, possibleDependents others: [WorkloadSpec]
     ) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }
         guard options.awaitsHealth else {
-            // If there is a fallback, still wait for the new version to work, because otherwise the previous version is restored.
+            // If the deployment has a fallback version, still wait for the new version to work. Without that wait, the previous
+            // version would be restored.
             if !endsFallback { (exitRule, awaitsHealth, isChange) = (.ignored, false, false) }
             return
         }

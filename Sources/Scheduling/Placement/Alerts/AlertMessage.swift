@@ -1,4 +1,5 @@
-// An alert message for one receiver, as the runner passes it to the delivery process, and that process's outcomes.
+// The alert message that the runner passes to a delivery process for one receiver, and the failures that the delivery process can
+// report.
 
 import Primitives
 
@@ -57,8 +58,8 @@ package enum AlertDeliveryFailure: Int32, Error, Sendable {
     }
 
     /// Decodes a delivery's exit code into the failure and the delay before the next attempt. An unreachable server is retried
-    /// within five seconds, because attempts put no load on it. Rejections back off exponentially, because they tend to persist
-    /// and servers ban hosts that repeat them.
+    /// within five seconds, because the attempts put no load on that server. After a rejection the delay grows exponentially,
+    /// because rejections tend to persist and servers ban hosts that are rejected repeatedly.
     ///
     /// - Parameter failures: the number of consecutive failures, including this one.
     package static func decode(exitCode: Int32, failures: UInt64) -> (

@@ -20,13 +20,13 @@ import Primitives
 
 package struct FailoverLease: Sendable {
     package struct HostConditions: Sendable {
-        /// The lease term (epoch and holder) according to this host's deployment order.
+        /// The lease's epoch and the host that should hold it, according to the deployment order that this host has.
         package var term: LeaseTerm
         /// Whether a program that depends on the lease is running on this host.
         package var isRunning = false
         /// The other hosts that are responding.
         package var living: Set<String> = []
-        /// The live hosts that have stored this term's list of voters, and so could become voters.
+        /// The live hosts that could become voters, because they have stored the list of voters for the current lease term.
         package var ready: Set<String> = []
         /// The hosts that an operator has declared powered off. Their votes are never needed.
         package var off: Set<String> = []
@@ -45,11 +45,13 @@ package struct FailoverLease: Sendable {
     private var term = LeaseTerm.none
     private var termBegin: MonotonicTime
     private var steppedAt: MonotonicTime
-    /// The time of the last grant to the holder of `record.promise`, or nil once that host has released the lease.
+    /// When this host last granted the lease to the holder named in `record.promise`, or nil once that holder has released the lease.
     private var grantedAt: MonotonicTime?
-    /// The time from which the holder's silence is measured: its last regular request, or when this host became able to receive one.
+    /// The time since which the lease holder counts as silent: the time of the holder's last regular request, or the time when
+    /// this host became able to receive requests.
     private var quietSince: MonotonicTime
-    /// The send time of the last request that each voter has granted, for the current term and voters.
+    /// For each voter, when this host sent the last lease request that the voter has granted. Cleared when the term or the voters
+    /// change.
     private var grants: [String: MonotonicTime] = [:]
     private var requestsAt: MonotonicTime
     /// The time by which this host's programs must have exited unless the lease is renewed, or nil if it holds no lease.
@@ -86,7 +88,8 @@ package struct FailoverLease: Sendable {
     package mutating func runTimers(_ facts: HostConditions, at now: MonotonicTime) -> [LeaseMessage] {
         updateTerm(facts, at: now)
         var requests: [LeaseMessage] = []
-        // Loop, because a sole voter grants its own request at once, and a resulting change of voters makes another request due.
+        // Loop, because another request can become due immediately: a sole voter grants its own request at once, and that grant
+        // may change the set of voters.
         while isDesignatedHolder, requestsAt <= now {
             let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
@@ -113,7 +116,8 @@ package struct FailoverLease: Sendable {
         updateTerm(facts, at: now)
         switch message.kind {
         case .request, .lateRequest:
-            // The previous holder answers even if it isn't a voter, so that the voters needn't wait for its lease to expire.
+            // The previous lease holder answers even if it isn't a voter. The answer releases the old lease, so the voters
+            // needn't wait for it to expire.
             guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
             var answer = message
             answer.kind = vote(on: message, facts, at: now) ? .grant : .refusal
@@ -137,8 +141,8 @@ package struct FailoverLease: Sendable {
     }
 
     private mutating func updateTerm(_ facts: HostConditions, at now: MonotonicTime) {
-        // Restart the silence timer if this host was suspended or can't reach a majority, because it can't tell whether the
-        // holder is working.
+        // If this host was suspended or can't reach a majority, it can't tell whether the lease holder is working. Start
+        // measuring the holder's silence again.
         let isDeaf = !record.voters.isQuorum(facts.living.union([host]), poweredOff: facts.off)
         if isDeaf || now - steppedAt > Limits.leaseRenewalInterval * 3 { quietSince = now }
         steppedAt = now
@@ -198,11 +202,11 @@ package struct FailoverLease: Sendable {
         requestsAt = now
     }
 
-    /// Returns the voters after the next step towards three or five responsive voters. With fewer than three hosts, the home host
-    /// votes alone, because with two voters the absence of either would stop the service. The home host also votes alone if the
-    /// only other live hosts are witnesses.
+    /// Returns the set of voters after the next single change towards three or five responsive voters. With fewer than three
+    /// hosts, the home host votes alone, because with two voters the absence of either would stop the service. The home host also
+    /// votes alone if all other live hosts are witnesses (hosts that may not run the service).
     ///
-    /// - Parameter granting: the voters that have granted the last confirmed request.
+    /// - Parameter granting: the voters that granted the last lease request that reached a quorum.
     private func nextVoters(_ facts: HostConditions, granting: Set<String>) -> [String] {
         let present = record.voters.hosts
         let others = present.filter { $0 != host }
@@ -220,16 +224,16 @@ package struct FailoverLease: Sendable {
         }
 
         let missing: String? = wanted.first { !present.contains($0) }
-        // Add a voter only if the granting voters remain a majority. A sole voter is exempt, because one of two voters is never a
-        // majority.
+        // Add a voter only if the voters in `granting` are also a majority of the enlarged set. Skip this check for a sole voter,
+        // which could never be a majority of two.
         if let missing, present.count == 1 || grantingVotersAreMajority(present + [missing]) {
             return (present + [missing]).sorted()
         }
-        // Remove unresponsive voters first. A responsive voter stays until its replacement has joined.
+        // Remove unresponsive voters first. Remove a responsive voter only once no wanted voter is left to add.
         let removable: [String] = missing == nil ? runners + witnesses + silent : silent
         let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
-        // Remove no voter while an unresponsive voter's grant still counts. This host may be partitioned, and the removed voter
-        // could then confirm a takeover.
+        // Remove no voter while `granting` still contains an unresponsive voter. This host may be cut off by a partition, and the
+        // removed voter could then confirm another host's takeover.
         guard let surplus, !silent.contains(where: granting.contains) else { return present }
         let remaining: [String] = present.filter { $0 != surplus }
         return grantingVotersAreMajority(remaining) ? remaining : present
@@ -237,16 +241,17 @@ package struct FailoverLease: Sendable {
 }
 
 extension LeaseVoters {
-    /// Returns the voters that aren't declared powered off. If all of them are, the holder votes alone.
+    /// Returns the voters that an operator hasn't declared powered off. If all voters are declared powered off, returns only `holder`.
     package func effectiveVoters(poweredOff off: Set<String>, holder: String) -> [String] {
         let left = hosts.filter { !off.contains($0) }
         return left.isEmpty ? [holder] : left
     }
 
-    /// Returns the number of votes that a lease needs: a majority of all voters, or all voters that aren't declared powered off
-    /// if those are fewer.
+    /// Returns the number of votes that a lease needs. This is a majority of all voters, capped at the number of voters that
+    /// aren't declared powered off.
     ///
-    /// A majority of only the remaining voters wouldn't be safe, because it could omit the only voter that knows of a later term.
+    /// A majority of only those remaining voters wouldn't be safe, because it could omit the only voter that knows of a later
+    /// lease term.
     func quorumSize(poweredOff off: Set<String>) -> Int {
         max(1, min(hosts.count / 2 + 1, hosts.count { !off.contains($0) }))
     }

@@ -1,10 +1,11 @@
-// Determines whether a program that was just started has had the chance to fail. On a busy host it may wait for a CPU for seconds.
+// Determines whether a newly started program has run long enough to reveal a failure at startup. Elapsed time doesn't show this,
+// because on a busy host the program may wait seconds for a CPU.
 
 import Glibc
 import SystemIO
 
 struct ProgramStartupActivity {
-    /// The CPU time after which a program is considered to have survived its start, in kernel ticks of 10 ms.
+    /// The CPU time that a program must have used before its startup counts as successful, in kernel ticks of 10 ms.
     private static let provingTicks: UInt64 = 10
     /// The kernel's flag PF_EXITING.
     private static let exitingFlag: UInt64 = 0x4
@@ -28,7 +29,7 @@ struct ProgramStartupActivity {
     private mutating func samplePrograms(underInit initial: pid_t) {
         for (child, name) in PreLaunchSetupExecutor.children(of: initial) {
             if name == "mesh-launch" || name == "init" && !PreLaunchSetupExecutor.hasCalledExec(child) {
-                // This fork of the init process hasn't executed a program, so examine its children instead.
+                // This child is a fork of the init process that hasn't called exec, so examine the child's own children instead.
                 samplePrograms(underInit: child)
             } else {
                 sampleProcessTree(child, isProgram: true)

@@ -3,7 +3,8 @@ import Primitives
 
 /// A launcher that is still delivering the last bytes of its exited program. Does no I/O: the time is an argument.
 ///
-/// The launcher has its own time limits. Once its workload is stopped or changed, it gets no more than the stop timeout.
+/// The launcher enforces its own time limits. Once the workload is stopped or changed, the launcher may keep draining for at most
+/// the stop timeout.
 package struct DrainingLauncher: Sendable {
     package enum Signal: Hashable, Sendable {
         /// Tells the launcher to stop draining: it resets its remaining connections and reports them.

@@ -2,11 +2,12 @@
 //
 // Theory of operation
 //
-//   Other replicas reject changes from the future, and a replica's time never goes back, so they would reject all its later changes
-//   too. The runner therefore starts an empty replica. The other hosts fill it, and the runner rewrites its status and its orders.
+//   Other replicas reject changes with future timestamps. A replica's time never goes back, so they would reject all later
+//   changes of this host's replica too. The runner therefore starts an empty replica, which the other hosts fill. The runner then
+//   writes its host status and deployment orders again.
 //
-//   A clock that is now behind looks the same locally. So the runner first waits for a heartbeat from another host, whose
-//   certificate it has accepted according to the current clock.
+//   Locally, a clock that is now behind looks the same as one that was ahead. So the runner first waits for a heartbeat from
+//   another host whose certificate it has accepted according to the current clock.
 
 import Identity
 import Placement
@@ -15,8 +16,8 @@ import SystemIO
 import Workloads
 
 struct StoreClockSkewDetector {
-    /// How far `latest` may be ahead of the clock, in seconds. This is less than the five minutes that replicas tolerate, because
-    /// `latest` may be a minute old and this host's clock may still be ahead.
+    /// How far `latest` may be ahead of the clock, in seconds. Replicas tolerate five minutes of skew. This limit is lower,
+    /// because `latest` may be a minute out of date and this host's clock may still be ahead.
     private static let leadSeconds: Int64 = 180
     private static let noteIntervalSeconds: Int64 = 60
 

@@ -23,7 +23,7 @@ final class VolumeRequestHandler {
     /// The link to the destination host of a move, retained from the first copy pass for the final one.
     private var target: HostLink?
     private let move = MoveSnapshotSource()
-    /// The signed orders that restart a paused service. See `ServicePause`.
+    /// The signed deployment orders that restart a paused service. See `ServicePause`.
     private var resumptions: [[UInt8]] = []
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
@@ -41,14 +41,14 @@ final class VolumeRequestHandler {
         resumptions = []
     }
 
-    /// Stores the signed orders that `resumePausedServices` submits to restart the volume's services.
+    /// Stores signed deployment orders that restart the volume's services. `resumePausedServices` submits them later.
     func storeResumeOrders(_ orders: [[UInt8]], for volume: String) throws {
         _ = try authorizedGroup(volume)
         resumptions = orders
     }
 
-    /// Returns the group that uses `volume`. Waits up to 5 s for `isExpected`, because a request can arrive before the order that
-    /// caused it.
+    /// Returns the group of services that uses `volume`. Waits up to 5 s for the group to satisfy `isExpected`, because a request
+    /// can arrive before the deployment order that caused it.
     ///
     /// - Returns: the current group, even if it doesn't satisfy `isExpected`.
     private func waitForGroup(withVolume volume: String, until isExpected: (VolumeGroup) -> Bool) throws
@@ -64,11 +64,12 @@ final class VolumeRequestHandler {
         return try found ?? hosts.volumeGroup(withVolume: volume)
     }
 
-    /// Returns the group that uses `volume`, after verifying that the peer may operate it or is this host.
+    /// Returns the group of services that uses `volume`. Throws unless the peer has an operator key for those services, or is
+    /// this host.
     ///
     /// - Parameters:
     ///   - isHome: whether this host must be the volume's home host.
-    ///   - workloads: the members that the peer expects the group to have; empty for any.
+    ///   - workloads: the workloads that the peer expects in the group; empty to accept any.
     func authorizedGroup(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws
         -> VolumeGroup
     {
@@ -111,7 +112,8 @@ final class VolumeRequestHandler {
         return try StoredVolumeCopy(of: record.volumes, paths).confirmUnchanged(record, digest)
     }
 
-    /// Validates a copy record from the volume's home host, and returns it in the form in which this host stores it.
+    /// Validates the metadata of a volume copy that the volume's home host has sent. Returns the metadata in the form in which
+    /// this host stores it.
     private func validatedRecord(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.currentMilliseconds
@@ -121,7 +123,8 @@ final class VolumeRequestHandler {
                 && record.workloads == group.workloads
         }
         let group: VolumeGroup = try waitForGroup(withVolume: record.volumes.first ?? "", until: matches)
-        // A previous home host that doesn't know of its successor must not overwrite the successor's copies.
+        // Accept copies only from the current home host. A previous home host that doesn't know it was replaced must not
+        // overwrite its successor's copies.
         guard matches(group), record.source == peer.host, peer.mayRun(group.workloads) else {
             throw CommandError(
                 "the host rejected the copy, which doesn't match its deployment: "
@@ -155,7 +158,8 @@ final class VolumeRequestHandler {
         }
         do {
             let copy = try StoredVolumeCopy(of: record.volumes, paths)
-            // Read the record again under the copy's lock, because only that value is authoritative.
+            // Check the stored copy's metadata again now that the copy is locked, because only the value read under the lock is
+            // authoritative.
             if let held = copy.record,
                 CopyRules.verdict(on: record, over: held) != .replace
             {
@@ -163,7 +167,8 @@ final class VolumeRequestHandler {
             }
             try copy.receive(record, digest, over: link)
         }
-        // Retire the superseded copies from the time when the service had a different set of volumes.
+        // Remove or set aside older copies that the new copy supersedes, and that were made when the service had a different set
+        // of volumes.
         for older in records.copyRecords(containing: record.volumes) where older.volumes != record.volumes {
             guard
                 CopyRules.isSuperseded(
@@ -181,20 +186,20 @@ final class VolumeRequestHandler {
             try hosts.volumeView())
     }
 
-    /// Fetches the images and project files that may exist only on the volume's home host. Users who see a listed copy expect the
-    /// service to survive the loss of that host.
+    /// Fetches the images and project files that may exist only on the volume's home host. Once a copy of the volume is listed,
+    /// users expect the service to survive the loss of that host.
     ///
-    /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry both steps.
+    /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry fetching both the images and the files.
     private func fetchPrerequisites(of record: VolumeRecord) {
         let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
         var home: DomainHosts.Host?
-        // Wait, because a new host may not yet have the home host's status or the orders' encrypted parts, which name the images
-        // and files.
+        // Wait, because a newly joined host may still lack the home host's status, or the encrypted parts of the deployment
+        // orders. Those parts name the images and files.
         let group: VolumeGroup? = try? waitForGroup(withVolume: record.volumes[0]) { group in
             home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
-        // Skip the fetch if the home host is shutting down, because it has time only for its data.
+        // Skip the fetch if the home host is shutting down, because that host has time only to send its volumes' data.
         guard let group, home?.hostStatus.duty != .drained else { return }
         do {
             _ = try ProjectArchiveTransfer(paths).fetchArchives(
@@ -231,7 +236,8 @@ final class VolumeRequestHandler {
         let records = VolumeRecords(paths: paths)
         guard let record = records.copyRecords(containing: group.volumes).first, record.time >= time else {
             let lineages = LineageRecords(paths: paths)
-            // Succeed if these volumes were already adopted with another group of the lost home host that shared the same copy.
+            // Several groups of services on the lost home host may have shared one copy. Succeed if these volumes were already
+            // adopted for another of those groups.
             if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
                 group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
             {
@@ -240,12 +246,13 @@ final class VolumeRequestHandler {
             throw CommandError(
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
-        // Skip this check if the home host's volume is blocked, because then the user has chosen this copy and no move is under way.
+        // Skip the check for a later restore if the volume is blocked on its home host. In that case the user has chosen this
+        // copy, and no move is under way.
         if !isLoss, try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil {
             try requireNotRestored(since: record)
         }
-        // After a loss, adopt the volumes of all the lost host's groups. Adoption removes the copy, which may be the only one for
-        // services that have just left this group.
+        // If the home host was lost, adopt the volumes of all its groups of services. Adoption removes the copy, and services
+        // that have just left this group may have no other copy.
         let wanted: [String] =
             isLoss
             ? try hosts.volumeGroups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
@@ -286,9 +293,9 @@ final class VolumeRequestHandler {
         try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
     }
 
-    /// Deletes or sets aside this host's copies of a volume.
+    /// Deletes this host's copies of a volume, or sets them aside under another name.
     ///
-    /// - Parameter lineages: the home host's lineages; empty if a user requested the deletion.
+    /// - Parameter lineages: the version history of each volume on the home host; empty if a user requested the deletion.
     func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.volumeGroup(withVolume: volume))?.home
@@ -353,8 +360,8 @@ final class VolumeRequestHandler {
         }
         try CommandError.withHostPrefix(host) { try sender.send(over: link) }
         if isLast {
-            // Errors are ignored, because a full disk may have no space for the receipt. The volumes are then set aside instead
-            // of being removed.
+            // Ignore errors, because a full disk may have no space for the move's receipt file. Without the receipt, the moved
+            // volumes are set aside (kept under another name) instead of being removed.
             try? KeyFiles.replace(CopySender.moveReceiptPath(group, paths), sender.moveReceipt(from: host))
             RelocatedBindMount.saveListingsForMove(of: group, paths)
             resumptions = []

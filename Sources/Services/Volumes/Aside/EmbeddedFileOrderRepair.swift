@@ -1,11 +1,12 @@
-// Repairs deployment orders from earlier releases that embed a frozen copy of a volume's files (`GeneratedVolume`).
+// Repairs deployment orders from earlier releases that embed a frozen copy of a volume's files, taken when the order was applied
+// (see `GeneratedVolume`).
 //
 // Theory of operation
 //
-//   Runners of those releases write the embedded files over the volume, even for an order that restarts nothing. The
-//   agent of a host with an operator key therefore re-signs the order without them. If the workload runs on the
-//   volume's home host, the new order also pins it there. Any other workload fails `mesh check` until its next start
-//   or `mesh apply` moves it to that host.
+//   Runners of those releases overwrite the volume with the embedded files, even for an order that restarts nothing. The agent of
+//   a host with an operator key therefore signs the order again without those files. If the workload runs on the volume's home
+//   host, the new order also pins the workload to that host. Any other workload fails `mesh check` until it is moved to that
+//   host, by its next start or by `mesh apply`.
 
 import AgentLogic
 import Glibc
@@ -18,8 +19,9 @@ import Primitives
 import Workloads
 
 package enum EmbeddedFileOrderRepair {
-    /// Returns the volumes whose embedded files are unsafe: `spec` isn't pinned to their host, and either `spec` writes them or
-    /// another order owns them. The remaining volumes are read-only and retain their embedded files.
+    /// Returns the volumes whose embedded files are unsafe. That is the case if `spec` isn't pinned to the volume's host, and
+    /// either `spec` writes to the volume or another workload owns it. The remaining volumes are read-only and retain their
+    /// embedded files.
     static func mutableUnpinnedVolumes(of spec: WorkloadSpec, in works: [PlacedWorkloadList.PlacedWorkload])
         -> Set<
             String
@@ -31,7 +33,8 @@ package enum EmbeddedFileOrderRepair {
         }
     }
 
-    /// Returns `spec` without the embedded files of `mutableUnpinnedVolumes`, and pinned to their home host if that causes no restart.
+    /// Returns `spec` without the embedded files of the `mutableUnpinnedVolumes`. Also pins the workload to the home host of
+    /// those volumes, if that causes no restart.
     static func removingEmbeddedFiles(
         _ spec: WorkloadSpec, in works: [PlacedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
     )
@@ -53,8 +56,8 @@ package enum EmbeddedFileOrderRepair {
             spec.placement.count != .eachHost, spec.placement.conditions.allSatisfy(home.meets),
             !spec.placement.data.takesOver
         else { return next }
-        // Don't pin a running workload if that would require a failover lease, because a program started without a lease would be
-        // restarted.
+        // Don't pin a running workload to the host if the workload would then need a failover lease. The program was started
+        // without a lease, and would be restarted.
         let hasLease = works.contains {
             $0.homeHost == home.host && $0.workload.namespace == spec.workload.namespace
                 && $0.placement.data.takesOver
@@ -68,7 +71,8 @@ package enum EmbeddedFileOrderRepair {
         return next
     }
 
-    /// Re-signs the domain's orders that embed frozen files, and its `LegacyOrderPinning`, as far as this host's key permits.
+    /// Signs the domain's deployment orders again without their frozen files, and pinned to a host by `LegacyOrderPinning` where
+    /// needed. Skips the workloads that this host's operator key doesn't cover.
     package static func repairOrders(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         let works = try hosts.placedWorkloads().works
@@ -93,15 +97,16 @@ package enum EmbeddedFileOrderRepair {
             let next = withoutEmbeddedFiles(order, then: pinned)
             let former = try hosts.order(of: name, former: true) ?? order
             if next != order { _ = try hosts.sendToRunner(.place(key.orderSignedAgain(next))) }
-            // Resubmit the real previous order, which a rollback or fallback needs, because the runner now treats the
-            // just-replaced order as the previous one.
+            // The runner now treats the order that was just replaced as the previous deployment. Submit the real previous order
+            // again, because a rollback or fallback needs it.
             if next != order || withoutEmbeddedFiles(former).spec?.files != former.spec?.files {
                 _ = try hosts.sendToRunner(.placeFormer(key.orderSignedAgain(withoutEmbeddedFiles(former))))
             }
         }
     }
 
-    /// Sets aside the directories that the runner has marked as frozen, once no program reads them.
+    /// Sets aside (renames) the volume directories that the runner has marked as holding a frozen copy of embedded files, once no
+    /// program reads them.
     package static func setAsideFrozenDirectories(_ paths: MeshPaths) throws {
         for volume in ManagedVolume.all(in: paths)
         where FileStatus(paths.generatedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
@@ -113,7 +118,8 @@ package enum EmbeddedFileOrderRepair {
         }
     }
 
-    /// Returns a `mesh check` finding for each workload that isn't pinned to the host of a live volume that it uses.
+    /// Returns a `mesh check` finding for each workload that uses a volume whose data can change, but isn't pinned to that
+    /// volume's host.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let hosts = DomainHosts.connectIfSynced(paths), let works = try? hosts.placedWorkloads().works
         else {

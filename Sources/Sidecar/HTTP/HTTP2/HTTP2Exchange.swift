@@ -40,8 +40,8 @@ final class HTTP2Exchange {
             case ":method": method = value
             // SwiftNIO replaces bytes that aren't UTF-8, so such a path can't be forwarded unchanged.
             case ":path" where !value.unicodeScalars.contains("\u{FFFD}"): target = Array(value.utf8)
-            // Reject these characters. A server may join the scheme, authority and path into a URL, and they would then change
-            // the path.
+            // Reject `/`, `\`, `?` and `#`. A server may join the scheme, authority and path into a URL, and these characters
+            // would then change the path.
             case ":scheme", ":authority", "host":
                 isOriginValid = isOriginValid && !value.utf8.contains(where: "/\\?#".utf8.contains)
             case "content-type":

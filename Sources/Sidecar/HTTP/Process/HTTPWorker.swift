@@ -26,7 +26,8 @@ final class HTTPWorker {
     private var syncs: [Bool] = []
     /// The request counts not yet reported to the sidecar.
     private var counts: [MetricSeriesKey: RequestCounts] = [:]
-    /// The number of refusals since `refusalsSince`, keyed by grant number, for rate limiting.
+    /// The number of requests refused since `refusalsSince`, keyed by the connection's grant number. Used to limit the rate of
+    /// refusal reports.
     private var refusals: [Int: Int] = [:]
     private var refusalsSince: MonotonicTime
 

@@ -76,8 +76,8 @@ package struct StateLog {
     ///
     /// - Parameters:
     ///   - type: a caller-defined type from 1 to 127.
-    ///   - isReserved: whether the change is already applied. If so, the record waits for a full or slow disk instead of being
-    ///     rejected, and the caller must bound such records.
+    ///   - isReserved: true if the caller has already applied the change. A full or slow disk then delays the record instead of
+    ///     causing its rejection. The caller must limit how many such records it appends.
     ///   - checksum: the payload's CRC32C, if another thread has already computed it.
     /// - Returns: the record's sequence number.
     package mutating func append(
@@ -99,7 +99,7 @@ package struct StateLog {
         if isReserved { return nil }
         if isFull { return .full }
         let bytes = StateFileFrame.encodedSize(payloadSize: payloadBytes)
-        // If no other record is waiting, the backlog limit doesn't apply.
+        // The limit on unwritten bytes applies only if other records are already waiting to be written.
         let waiting = writer.unwrittenBytes == 0 ? 0 : writer.unwrittenBytes + bytes
         return waiting > Limits.stateUnwrittenBytesMaximum ? .backlog(bytes: writer.unwrittenBytes) : nil
     }

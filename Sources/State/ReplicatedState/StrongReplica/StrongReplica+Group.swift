@@ -3,8 +3,9 @@
 // Theory of operation
 //
 //   Each session begins with a hello, which names the group and the replica. A replica that has no group yet joins the group
-//   named in a hello that it receives. The leader adds it as a learner, and it votes once it has caught up. A replica of another
-//   group, or one whose disk is older than its earlier messages, is notified and then ignored.
+//   named in a hello that it receives. The leader adds the new replica as a non-voting learner, which becomes a voter once it has
+//   caught up. A replica is notified and then ignored if it belongs to another group, or if its disk was rolled back to a state
+//   older than its earlier messages.
 
 import Primitives
 
@@ -42,7 +43,7 @@ struct RaftHelloMessage: Hashable {
     var incarnation: UInt64
     /// The receiver's latest incarnation that the sender knows of, or 0.
     var known: UInt64
-    /// Whether the sender was started beside running replicas, for example by a short-lived command, and so may exit soon.
+    /// Whether the sender may exit soon, because it was started in addition to running replicas, for example by a short-lived command.
     var isGuest = false
     /// Whether the sender is a witness, which votes but stores no data.
     var isWitness = false
@@ -189,7 +190,7 @@ extension StrongReplica {
         self.core?.handlePeerConnected(hello.node, at: now.monotonic)
     }
 
-    /// Sends new hellos to the peers if a client has changed which events this replica publishes.
+    /// Sends a new hello message to every peer if a client has changed which keyspace events this replica publishes.
     mutating func announceKeyEventsIfChanged() {
         guard server.keyspace.settings.events != announcedEvents else { return }
         announcedEvents = server.keyspace.settings.events
@@ -218,7 +219,8 @@ extension StrongReplica {
         facts.refused += 1
     }
 
-    /// On the leader, updates the witness, or else adds the connected replicas that aren't members yet as learners.
+    /// On the Raft leader, adds the connected replicas that aren't members yet as learners. If a witness (a voter without data)
+    /// has to be added or removed, does only that.
     mutating func addNewLearners(at now: Now) {
         guard let core, core.isLeader else { return }
         if updateWitnessMembership(core.members, at: now) { return }
@@ -248,6 +250,7 @@ extension Limits {
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
     /// The maximum size of the entries in one Raft message, and of a snapshot chunk.
     static let groupBatchBytes = 256 << 10
-    /// How long the leader delays entries to followers that the quorum doesn't need. This is the time of a few syncs on a fast disk.
+    /// How long the Raft leader delays sending entries to the followers whose acknowledgements aren't needed for a quorum. The
+    /// delay equals a few syncs on a fast disk.
     static let groupDeferralDelay = MonotonicTime.Duration.milliseconds(3)
 }

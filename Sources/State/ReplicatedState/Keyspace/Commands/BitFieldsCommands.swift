@@ -135,7 +135,8 @@ struct BitFieldType {
             if value > most || added > 0 && added > room { return true }
             return added < 0 && added < 0 &- base ? false : nil
         }
-        // If `base` is out of range, `room` can wrap around. As in Redis, the minimum integer then counts as too high.
+        // If `base` is outside the field's range, the subtraction for `room` can wrap around. As in Redis, the minimum integer
+        // then counts as above the maximum.
         let room = maximumValue &- base
         if base > maximumValue || (width != 64 || base >= 0 && added > 0) && added > room { return true }
         let rest = minimumValue &- base

@@ -55,8 +55,8 @@ extension Keyspace {
         return true
     }
 
-    /// Removes the group's record that an entry was acknowledged. Also removes the entry's delivery record if the acknowledgement
-    /// was hiding it.
+    /// Makes the consumer group forget that the entry `id` was acknowledged. If the acknowledgement applies to the entry's stored
+    /// delivery record, that record is removed too.
     mutating func removeAcknowledgementRecord(_ id: EntryID, _ open: StreamGroupContext) {
         guard let done = open.group.done[id] else { return }
         if open.group.deliveries[id]?.fingerprint == done {
@@ -84,8 +84,8 @@ extension Keyspace {
         case (_, _?, nil): notifyKeyEvent(.stream, "xgroup-destroy", key)
         case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
             notifyKeyEvent(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
-        // Notify only under eventual consistency. Under strong consistency, every delivery moves the group's start position,
-        // which isn't an XGROUP SETID.
+        // Send the event only under eventual consistency. Under strong consistency, every delivery moves the group's start
+        // position, so a move doesn't mean that XGROUP SETID was run.
         case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
             notifyKeyEvent(.stream, "xgroup-setid", key)
         default: break
@@ -168,7 +168,8 @@ extension Keyspace {
         if found == nil { insertValue(.stream(stream), under: key, expiry: Item.never) }
         let open = StreamGroupContext(
             key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
-        // Remove leftover records, which one replica may have written while another destroyed an earlier group of this name.
+        // Remove records left over from an earlier group of this name. A replica may have written them while another replica
+        // destroyed that group.
         for removal in open.group.records(asRemovals: true) { applyConsumerGroupChange(open, removal) }
         applyConsumerGroupChange(open, .start(position.id, read: position.read))
         recordConsumerGroupChanged(open)

@@ -107,7 +107,8 @@ extension Keyspace {
     ) {
         markConsumerSeen(arguments[3], open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
-        // Claiming doesn't change whether the group still has to deliver the entry as new.
+        // A claim must not change whether the group still has to deliver this entry as a new one, so store the fingerprint only
+        // for an entry after the group's start that needs no delivery.
         let isRecorded = entry.id > open.group.start && !open.group.needsDelivery(entry)
         let delivery = StreamGroup.Delivery(
             consumer: arguments[3], time: claim.time,

@@ -191,15 +191,15 @@ extension StateServer {
         guard let options = current.tracking, options.tracksReads, command.flags.contains(.readonly),
             command.group != .scripting
         else { return }
-        // As in Redis 7.0, any read in a script counts as reading all keys that the script declared.
+        // As in Redis 7.0, a read command inside a script also counts as a read of every key that the script declared.
         for key in keyArguments(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
             tracking.recordRead(by: current.id, of: key)
         }
         evictExcessTrackedKeys()
     }
 
-    /// Queues an invalidation for each key that a call forwarded to the Raft leader may have read. Such reads can't be tracked,
-    /// because the leader doesn't know that the client caches keys.
+    /// Queues an invalidation for each key that a command may have read after being forwarded to the Raft leader. Such reads
+    /// can't be tracked, because the leader doesn't know that the client caches keys.
     mutating func invalidateKeysReadAtLeader(_ words: ContiguousArray<ByteString>, of client: StateClient) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
@@ -282,7 +282,8 @@ extension StateServer {
     /// CACHING choice that has been used.
     mutating func finishTrackingAfterRequest(_ client: StateClient) {
         sendInvalidations()
-        // Reset CLIENT CACHING only after the next request has run. Under strong consistency, that request may still be postponed.
+        // CLIENT CACHING applies to the client's next request, so reset the setting only after that request has run. Under strong
+        // consistency, that request may still be postponed.
         guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
         else { return }
         if client.tracking?.isCachingNew == false { client.tracking?.caching = nil }
@@ -316,7 +317,8 @@ extension StateServer {
             target = other
         }
         let isRESP3 = target.version == 3
-        // RESP2 has no invalidation message, so it must be redirected to a subscribed connection.
+        // RESP2 has no invalidation message, so a RESP2 client gets invalidations only by redirection to a connection that has
+        // subscribed to a channel.
         guard isRESP3 || options.redirection != nil && target.subscriptions > 0 else { return }
         sendPushMessage(to: target) { reply in
             reply.writePushHeader(isRESP3 ? 2 : 3)
