@@ -1,6 +1,6 @@
-/// The result of a command for one workload or volume, in two wordings.
+/// The result of a command for one workload or volume, worded once for people and once for JSON output.
 ///
-/// Scripts may compare the member `outcome` of a command's JSON output, so that wording must stay as it was released.
+/// The JSON wording must stay as it was released, because scripts may compare the output's `outcome` member.
 package struct OutcomeText: Hashable, Sendable, ExpressibleByStringInterpolation {
     /// The wording in human-readable output.
     package let text: String

@@ -3,12 +3,13 @@ import Primitives
 
 /// Chooses the one host that a guest stays connected to.
 ///
-/// Each guest ranks the hosts in its own order, which spreads the guests evenly. While disconnected, the guest dials the hosts in
-/// that order in quick succession, and keeps the first that responds. A new guest knows only the host that invited it. Ten
-/// seconds after connecting, a guest therefore tries once to move to its first choice. The old connection stays open meanwhile,
-/// because the new host may be full.
+/// Each guest has its own ranking of the hosts, which spreads the guests evenly. While disconnected, the guest dials the hosts by
+/// rank in quick succession, and keeps the first host that responds. A new guest knows only the host that invited it, so ten
+/// seconds after connecting, a guest tries once to move to its top-ranked host. The old connection stays open meanwhile, because
+/// the new host may be full.
 ///
-/// A host that refuses a guest still completes the handshake. Several short connections in a row therefore pause all dialling.
+/// A host that refuses a guest still completes the handshake, so a refusal looks like a short connection. After several of those
+/// in a row, the guest pauses all dialling.
 struct GuestHostSelector: Sendable {
     let name: String
     /// The time since which the guest has been connected, or nil if it isn't.
@@ -52,8 +53,8 @@ struct GuestHostSelector: Sendable {
         hosts: [KnownHost], seeds: [String], connectedAddresses linked: [String: [String]],
         at now: MonotonicTime
     ) -> [String] {
-        // Skip addresses that a host without guest support also announces. Hosts may have the same address on their container
-        // networks, and a host of an earlier release would list the guest as a host.
+        // Skip an address if a host without guest support announces it too. Two hosts may have the same address on their
+        // container networks, so the guest could reach a host on an earlier release, which would list the guest as a host.
         let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
         let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
             (rank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })

@@ -6,7 +6,8 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    /// Records a guest's identity and sends its topics to its host. A guest does this instead of publishing a host announcement.
+    /// Takes this guest's identity and topics from its announcement, and sends the topics to the connected host. A host would
+    /// publish the announcement instead.
     mutating func updateGuestAnnouncement(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         isGuest = true
@@ -29,7 +30,8 @@ extension TopicTable {
         switch message {
         case .guest(.accepted(false)):
             effects.append(.replace(link, because: "the host has no room for more guests"))
-        // Also resend this guest's state on `.trust`. With its new trust bundle, the host may accept what it rejected before.
+        // Also resend this guest's state on `.trust`, which reports that the host has a new trust bundle. The host may now accept
+        // what it rejected before.
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
@@ -63,8 +65,8 @@ extension TopicTable {
         effects += registeredClients.map { .send($0, .guest(.disconnected)) }
     }
 
-    /// Tells the sidecars that the guest is connected to a host, so that they announce themselves again. The previous host is
-    /// about to publish the tombstones that the guest left with it.
+    /// Tells the sidecars that the guest is connected to a host, so that they announce themselves again. They must, because the
+    /// previous host is about to publish the tombstones (withdrawals of announcements) that the guest deposited there.
     func requestReregistration(_ clients: [Client], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host

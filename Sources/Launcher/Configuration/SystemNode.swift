@@ -1,7 +1,7 @@
 // The system-wide node that serves all users of this host, if root runs `mesh-system.service`.
 //
-// A user's launches find it through a symlink that replaces the user's own node directory, as do workloads that root starts for
-// other users (`LaunchAsUser`). All other directories stay where they are.
+// A symlink to this node replaces the user's own node directory. The user's launches follow that symlink, and so do workloads
+// that root starts for other users (`LaunchAsUser`). All other directories stay where they are.
 
 import Glibc
 import SystemIO
@@ -27,7 +27,8 @@ enum SystemNode {
         let isLink = isThere && status.st_mode & S_IFMT == S_IFLNK
         if isEnabled {
             if !isLink {
-                // Keep the user's own node if it is running, because running workloads have identities from the user's own domain.
+                // Don't switch while the user's own node is running, because the running workloads have identities from that
+                // node's trust domain.
                 if isThere, NodeStarter.listenerPID(own.topicsSocket) != nil { return own }
                 _ = try? removeTree(directory)
                 symlink(MeshPaths.systemNodeDirectory, directory)

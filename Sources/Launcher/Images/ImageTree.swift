@@ -43,7 +43,8 @@ struct ImageTree {
         let found = mesh_open_inside(lower, path, flags)
         guard upper >= 0 else { return found }
         let code = errno
-        // Look up the resolved path in the upper layer too, because the workload may have changed that file.
+        // Also look in the overlay's upper layer (the workload's changes), using the path with its symlinks resolved, because the
+        // workload may have changed that file.
         let place = found >= 0 ? ImageTree.relativePath(of: found, below: lower) ?? path : path
         var status = stat()
         let changed = mesh_open_inside(upper, place, Int32(MESH_PLACE_ONLY) | O_NOFOLLOW)

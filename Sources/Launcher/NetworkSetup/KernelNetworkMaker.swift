@@ -12,7 +12,7 @@ final class KernelNetworkMaker: NetworkMaker {
     private(set) var tap: Int32 = -1
     /// A netlink socket in the mesh-side network namespace (M), used to delay the workload's connection attempts; -1 if unsupported.
     private(set) var dials: Int32 = -1
-    /// A netlink socket like `dials`, but in the workload's network namespace (W).
+    /// A netlink socket of the same kind as `dials`, but opened in the workload's network namespace (W) instead of the mesh-side one.
     private(set) var packets: Int32 = -1
 
     init() {}

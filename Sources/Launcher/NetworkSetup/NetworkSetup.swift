@@ -58,7 +58,8 @@ enum NetworkSetup {
         return network
     }
 
-    /// Enters a new network namespace and sets its sysctls. Returns whether the kernel supports IPv6, or false if `hasVeth` is false.
+    /// Enters a new network namespace and sets its sysctls. With `hasVeth`, also sets the IPv6 sysctls, and returns whether the
+    /// kernel supports IPv6. Without `hasVeth`, returns false.
     private static func enterAndConfigureNamespace(
         _ space: NetworkPlan.Namespace, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
         _ maker: inout some NetworkMaker
@@ -89,7 +90,8 @@ enum NetworkSetup {
         }
     }
 
-    /// Performs `steps`, and returns false at the first one that fails. A kernel may support IPv6 but forbid its use.
+    /// Performs `steps`, and returns false at the first one that fails. The IPv6 steps can fail because a kernel may support IPv6
+    /// but forbid its use.
     private static func performAll(
         _ steps: [NetworkPlan.NamespacedStep], _ maker: inout some NetworkMaker
     ) -> Bool {

@@ -29,9 +29,10 @@ struct ExecRequestServer {
     }
 
     private let context: ExecutionContext
-    /// The contexts of the workload's programs by name, if it has several.
+    /// Each program's execution context (namespaces, environment and credentials) by program name, if the workload has several
+    /// programs.
     private var contexts: [String: ExecutionContext]
-    /// The programs that run as process 1, by name.
+    /// The signal emulators of the programs that run as PID 1 of their own PID namespace, by program name.
     private var firstProcesses: [String: PID1SignalEmulator] = [:]
     /// The name of the program whose image is the workload's main image.
     private let leader: String?
@@ -81,7 +82,8 @@ struct ExecRequestServer {
         }
         for index in clients.indices where clients[index].process == process {
             clients[index].hasEnded = true
-            // Leave it to the client to close the connection, because closing it with a signal request unread would discard the report.
+            // Let the client close the connection. If init closed it while a signal request was still unread, the exit report
+            // would be discarded.
             ExecRequestServer.report(.ended(waitStatus: status), to: clients[index].connection)
         }
         return true
@@ -113,7 +115,8 @@ struct ExecRequestServer {
         }
     }
 
-    /// Forks the requested process: as PID 1 of a new PID namespace if required, or else in the running program's namespace or init's.
+    /// Forks the requested process. If required, the child becomes PID 1 of a new PID namespace. Otherwise the child joins the
+    /// running program's PID namespace, or init's if the program has none.
     private mutating func fork(_ process: ExecRequestProcess) throws(LaunchFailure) -> pid_t {
         if let name = process.order.run, name == process.order.program, let tree = process.context.tree,
             firstProcesses[name] == nil
@@ -136,8 +139,8 @@ struct ExecRequestServer {
     }
 
     private func context(of order: ProgramExecRequest) throws(LaunchFailure) -> ExecutionContext {
-        // A configured program without its own image uses the workload's default context, because that context stays valid when
-        // the main program restarts.
+        // A program from the workload's config that has no image of its own uses the workload's default execution context. That
+        // context stays valid when the main program restarts.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
         if let context = contexts[program] { return context }
         let names = contexts.keys.sorted().joined(separator: ", ")

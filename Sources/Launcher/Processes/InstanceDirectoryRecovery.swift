@@ -41,8 +41,8 @@ struct InstanceDirectoryRecovery {
         -> InstanceDirectory?
     {
         next = nil
-        // Don't retry after a failure if root launched the workload for another user, because the node has also lost that user's
-        // right to the workload's name. The missing directory makes the runner restart the launch.
+        // If root launched the workload for another user, don't retry after a failure: the node has also lost that user's
+        // permission to use the workload's name. The runner restarts the launch instead, because the directory is missing.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.stopWatchingAll()
         notice.watch(directory.path, for: .deleted)

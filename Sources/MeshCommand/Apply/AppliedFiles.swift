@@ -24,8 +24,8 @@ struct AppliedFiles {
     private(set) var manifests: LoadedManifests?
 
     private(set) var alerts: AppliedAlerts?
-    /// Warnings about copies, backups and takeovers that don't cover all data, and about `egress` entries that have no effect.
-    /// See `noteIgnoredSettings`.
+    /// Warnings about two kinds of settings: volume copies, backups and takeovers (automatic failover) that don't cover all data,
+    /// and `egress` entries that have no effect. See `noteIgnoredSettings`.
     private(set) var gaps: [FileNote] = []
 
     private(set) var mounts = MountClassification()

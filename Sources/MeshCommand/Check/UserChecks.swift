@@ -32,7 +32,8 @@ enum UserChecks {
         return .ok(subject, "newuidmap and a subordinate ID range are available")
     }
 
-    /// The length of the longest range that a file in the form of subuid(5) gives to a user.
+    /// Returns the length of the user's longest subordinate ID range in `text`, which has the format of subuid(5). Returns 0 if
+    /// the user has none.
     static func longestIDRange(of name: String, _ userID: UInt32, in text: String) -> Int {
         text.split(separator: "\n").compactMap { line -> Int? in
             let parts = line.split(separator: ":")

@@ -1,7 +1,7 @@
 // Detects images that were built, pulled or tagged in the local docker engine after mesh stored its own image of that name.
 //
-// docker compose would run the newer image, so `mesh compose` imports it. mesh's top-level commands keep their image, and print a
-// warning.
+// `mesh compose` imports docker's newer image, because docker compose would run that one. mesh's top-level commands keep using
+// mesh's image, and print a warning.
 
 import Applications
 import Deployments
@@ -16,10 +16,11 @@ import Workloads
 
 /// An image's content and timestamps, used to compare docker's image with mesh's. Times are in seconds since 1970.
 struct ImageComparisonInfo {
-    /// The layers and the settings that a program sees.
+    /// The image's layers, and those image settings that are visible to a program.
     var content: [JSON]
     var created: Int
-    /// The time at which the image was tagged, or nil for an image that docker pulled, because docker doesn't record that time.
+    /// The time at which the image was tagged. Nil for an image that docker pulled, because docker records no tag time for such
+    /// an image.
     var named: Int?
 
     enum ImportDecision { case keep, warn, take }
@@ -32,7 +33,8 @@ struct ImageComparisonInfo {
     func importDecision(comparedTo own: ImageComparisonInfo?, isChanged: Bool = false) -> ImportDecision {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
-        // Don't import an image that docker had before mesh stored its own, because the user may have deliberately chosen mesh's image.
+        // Don't import docker's image if docker already had it when mesh stored its own image. The user may have chosen mesh's
+        // image deliberately.
         return isChanged || max(created, named ?? 0) > own.named ?? 0
             ? .take : created > own.created ? .warn : .keep
     }
@@ -163,7 +165,7 @@ struct DockerImageSync {
         if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
             return ImageComparisonInfo(image, request.paths)
         }
-        // The image isn't stored here, but another host in the domain has it if the deployment order names it.
+        // This host doesn't have the image. If the workload's deployment order lists the image, another host in the domain has it.
         guard
             let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: request.paths),
             order.spec?.images[name] != nil

@@ -205,7 +205,7 @@ struct DockerImport {
 
     // MARK: Volumes
 
-    /// Returns docker's project as input for the planner, or nil if its data has already been imported.
+    /// Returns a description of the docker project for the planner to import, or nil if the project's data has already been imported.
     func pendingProject(of applied: AppliedFiles) throws -> DockerImportProject? {
         guard !hasStopped, !isCopied || replaces && !isRunningInMesh else { return nil }
         var found = DockerImportProject(namespace: namespace)
@@ -319,8 +319,8 @@ struct DockerImport {
             try executor.planAndExecute(.change(.stop, WorkloadSelection(workloads)))
             try? engine.removeTemporaries()
             try record.restoreStoppedContainers(using: engine.docker, existingContainers: containers)
-            // Mark the project as ejected, so that mesh passes `docker` commands for it on to docker instead of acting on the
-            // stopped services and outdated copies.
+            // Mark the project as ejected (moved back to docker). mesh then forwards the project's `docker` commands to docker,
+            // instead of acting on its own stopped services and outdated volume copies.
             let projects = KnownProjects(paths)
             var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: namespace)
             notes.isEjected = true

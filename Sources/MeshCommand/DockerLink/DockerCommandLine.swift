@@ -81,7 +81,8 @@ struct DockerCommandLine {
         case "run", "create", "service create":
             return runArguments.options.flatMap(DockerCommandLine.references)
         case "exec", "logs", "cp":
-            // If the arguments can't be parsed because of an unknown option, treat every operand as a possible container name.
+            // An unknown option makes parsing fail. In that case, treat every argument that doesn't start with `-` as a possible
+            // container name.
             let named: [String] = (try? parseArguments())?.operands ?? operands
             let names: [String] =
                 verb == "cp"
@@ -136,7 +137,7 @@ struct DockerCommandLine {
         }
     }
 
-    /// The image of a `docker run` command line, and the options with values that precede it.
+    /// The parts of a `docker run` command line: the image, and those options before the image that take a value.
     private var runArguments: (options: [(name: String, value: String)], image: String?) {
         var (rest, found): (ArraySlice<String>, [(name: String, value: String)]) = (arguments[...], [])
         while let word = rest.popFirst() {

@@ -18,8 +18,8 @@ struct DockerNameIndex {
         let program: String?
         let id: String
         let names: [String]
-        /// The aliases that may be the container's name. A deployment order of an earlier release doesn't distinguish
-        /// `container_name` from the service's other aliases.
+        /// The service's aliases, any of which may be the container's name. Deployment orders from earlier releases don't record
+        /// which alias is the `container_name`.
         let doubtfulNames: [String]
 
         func matches(_ text: String) -> Bool { DockerNameIndex.matchesAny(of: names + [id], text) }
@@ -37,7 +37,7 @@ struct DockerNameIndex {
 
     var containers: [Container] = []
     var volumes: [Volume] = []
-    /// The ids and names of the containers that docker has kept after a migration.
+    /// The ids and names of the containers that remain in docker after their project was imported into mesh.
     var leftovers: [(project: String, name: String)] = []
 
     init() {}

@@ -15,8 +15,8 @@ struct GuestCertificateClient {
     let bundle: TrustBundle?
     let revoked: Set<[UInt8]>
 
-    /// The delay between connection attempts, in milliseconds. The delay favours the manager that created the token, so that the
-    /// token's guests rarely depend on another manager's root.
+    /// The delay between connection attempts, in milliseconds. The delay gives a head start to the manager that created the
+    /// token, so that a guest's certificate rarely depends on another manager's root.
     private static let interval: Int = 250
 
     /// Requests the certificate.
@@ -73,7 +73,8 @@ struct GuestCertificateClient {
                 "it is for \(given.bundle.trustDomain), but this guest is in \(own.trustDomain)",
                 fix: "start the guest with an empty state directory")
         }
-        // Use the newer of the two trust bundles, because a token created after a root rotation comes with a later one.
+        // Use the newer of the guest's trust bundle and the received one, because a token that was created after a root rotation
+        // comes with a later bundle.
         let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle)
             .applyingStatementsAsGuest(
                 own.roster.statements + given.bundle.roster.statements + answer.statements)

@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   An HTTP HEAD request shows whether the tag has moved. The new image is fetched, but its name still refers to the old
-//   one. A new deployment order pins the new digest, with the previous order as its fallback, just as `mesh apply` would. The
-//   name moves to the new image only after that image has run successfully, so that other workloads never get one that failed.
+//   An HTTP HEAD request shows whether the registry's tag points to a new image. The new image is fetched, but the local name
+//   still refers to the old image. A new deployment order pins the new digest, with the previous order as its fallback, just as
+//   `mesh apply` would. The local name moves to the new image only after that image has run successfully, so that other
+//   workloads never get an image that failed.
 
 import ArgumentParser
 import Deployments
@@ -144,8 +145,8 @@ private struct WorkloadImageUpdater {
                 }
             newest[image] = result
             _ = try result.get()
-            // Store the registry login for scheduled updates. Without `--once`, a user ran this command, and that user's login
-            // has just worked.
+            // Store the registry login for later scheduled updates. If `--once` wasn't given, a user ran this command instead of
+            // the schedule, and that user's login has just worked.
             let access = RegistryCredentialStore(paths)
             if !isOnce, access.isFollowedForUpdates(image) { try access.storeLoginAndProxy(for: image) }
         }

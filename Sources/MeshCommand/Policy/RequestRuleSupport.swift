@@ -31,8 +31,8 @@ enum RequestRuleSupport {
         return names.isEmpty ? nil : "earlier releases \(lack): \(names.joined(separator: ", "))"
     }
 
-    /// Returns whether the rules restrict outside clients' requests and also allow flows from the gateway or the sites. In the
-    /// build of commit fbf1f80b, such a flow rule overrides the request rules.
+    /// Returns whether the policy has both request rules for outside clients and a rule that allows flows from the gateway or the
+    /// sites. A build of commit fbf1f80b lets such a flow rule override the request rules.
     private static func restrictsProxiedClients(_ rules: [PolicyRule]) -> Bool {
         func hasAllowRule(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
             rules.contains { rule in

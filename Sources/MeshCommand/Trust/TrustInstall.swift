@@ -74,10 +74,12 @@ struct TrustInstall: Command {
                 fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
-        // Run the dry run for the issuer's root only if this host already trusts that root. Peers may not have received it yet.
+        // Run the preflight check (dry run) for the new issuer's root only if this host already trusts that root. The check is
+        // needed because peers may not have received the root yet.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.all(in: paths)
-        // If the trust bundle has a single root, accept peers with any bundle number, because older bundles may contain that root too.
+        // If the trust bundle has a single root, accept peers whatever the sequence number of their bundle, because older bundles
+        // may contain that root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
             let answer = try rehearsal.preflightReport("install", .issuer(root, bundle: since), instances)
@@ -131,10 +133,10 @@ struct TrustInstall: Command {
         return answer
     }
 
-    /// Signs again the policy and deployment orders that depend on a removed root, if this host's keys are certified by a
-    /// remaining root.
+    /// Renews the signatures of the policy and the deployment orders that depend on a removed root. This works only if a
+    /// remaining root certifies this host's keys.
     ///
-    /// - Returns: a note about the workloads that couldn't be signed again here.
+    /// - Returns: a note about the workloads that this host couldn't sign again.
     private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {
         func isEnding(_ certificate: Certificate) -> Bool {
             bundle.signingRoot(of: certificate) == nil

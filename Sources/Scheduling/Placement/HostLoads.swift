@@ -19,7 +19,7 @@ struct HostLoads {
     }
 
     private var loads: [String: Load] = [:]
-    /// The number of instances on each host of the workload most recently passed to `countInstances`.
+    /// The workload that was last passed to `countInstances`, and its number of instances on each host.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
     init(_ knowledge: DomainKnowledge, _ own: HostStatus) {

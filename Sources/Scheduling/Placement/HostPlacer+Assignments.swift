@@ -54,8 +54,8 @@ extension HostPlacer {
         if let spec = specs[slot.workload], claim.version != spec.version {
             let hasFailed = isBlockedByFailedVersion(launch, spec)
             let isNext = isSlotNextToUpdate(slot, launch, spec)
-            // If the disruption budget allows no instance to stop, start the replacement on another host first, as for a single
-            // instance.
+            // If the disruption budget allows no instance to stop, start the replacement on another host before stopping this
+            // instance. A workload with a single instance is updated in the same way.
             let isNeeded = spec.mayMove && disruptionBudgetStatus(of: spec)?.spared == 0
             let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
             isLeaving =
@@ -87,8 +87,8 @@ extension HostPlacer {
         return nil
     }
 
-    /// Returns whether another live host could start the new version before the old one stops here. A host on which the new
-    /// version has failed also counts, so that the old version keeps running.
+    /// Returns whether another live host could start the new version before the old version stops here. Also returns true if the
+    /// new version has failed on another live host, so that the old version keeps running here.
     private func canUpdateOnAnotherHost(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
@@ -118,12 +118,13 @@ extension HostPlacer {
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
-        // Give up a finished job if this host is no longer eligible. Its next version will run on another host, and must not also
-        // start here.
+        // Drop the assignment of a finished job if this host is no longer eligible to run the job. The job's next version will
+        // run on another host, and must not also start here.
         if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOverSlot(slot, from: hostStatus.host) {
             return "this host is no longer eligible"
         }
-        // Ignore absent hosts, because a status loaded from disk may be stale and must never stop an instance.
+        // Ignore absent hosts (those that send no heartbeats). Their host status may be a stale one from disk, which must never
+        // cause an instance to stop.
         let others = otherAssignedHosts(of: slot).filter {
             !knowledge.absent.contains($0) && !isFencedByLease(slot.workload, on: $0)
         }
@@ -132,8 +133,8 @@ extension HostPlacer {
         {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
-            // Keep this instance running while the other host's instance is starting, or is a different version that hasn't
-            // proved stable.
+            // Keep this instance running while the winning host's instance is still starting, or runs a different version that
+            // hasn't yet proved stable.
             if let other = self.assignment(of: slot, by: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
@@ -155,7 +156,7 @@ extension HostPlacer {
     ) -> String? {
         let reason: String
         if let launch {
-            // An outdated instance is updated before it is moved to another host.
+            // Don't move a failing instance that runs an outdated version. Such an instance is updated here first.
             guard case .failing(let how) = launch.standing, launch.version == spec.version,
                 launch.signs?.contains(.failed) != true
             else { return nil }
@@ -173,8 +174,8 @@ extension HostPlacer {
         else {
             return nil
         }
-        // Move a version that writes volumes only once. Each move leaves a volume behind, so a version that fails everywhere
-        // would fill the disks.
+        // If the workload writes to volumes, move each version at most once. Each move leaves a volume behind, so a version that
+        // fails on every host would fill the disks.
         if facts.volumeWriters.contains(slot.workload),
             abandonedVersions.updateValue(spec.version, forKey: slot) == spec.version
         {
@@ -197,7 +198,8 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// Returns the other hosts that are assigned the instance slot and are presumed alive, or on which its job has finished.
+    /// Returns the other hosts that have an assignment for the instance slot. A host counts if it is presumed alive, or if the
+    /// slot's job has finished there.
     private func otherAssignedHosts(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = assignment(of: slot, by: host) else { return false }
@@ -222,8 +224,8 @@ extension HostPlacer {
         return otherAssignedHosts(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Returns whether host `one` wins a contested instance slot over `other`. A host that stays beats one that is handing over.
-    /// Next the lower epoch wins, and then the lower host rank.
+    /// Returns whether host `one` gets the instance slot when both it and `other` are assigned that slot. A host that keeps the
+    /// slot beats one that is handing it over. On a tie, the lower assignment epoch wins, and then the lower `HostRanking.rank`.
     private func hostWinsSlot(_ one: String, over other: String, slot: Slot) -> Bool {
         func conflictSortKey(_ host: String) -> (Int, UInt64, UInt64) {
             (

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The forecast has no rules of its own. It builds the view that the other hosts would have after missing that host for the
-//   duration of a lease, and runs the code that would then decide: the placer, the lease, the `VolumeController`, and
-//   `ManualFailoverPlan` for the command that a user would run.
+//   The forecast has no rules of its own. It builds the view that the other hosts would have once the lost host had been silent
+//   for the duration of a lease. It then runs the real decision code on that view: the placer (the scheduler), the failover
+//   lease, the `VolumeController`, and `ManualFailoverPlan` for the command that a user would run.
 
 import Identity
 import Orders
@@ -16,24 +16,26 @@ package struct LossForecast {
     package enum Outcome: Hashable, Sendable {
         /// These hosts start the lost instances.
         case restarts(on: [String])
-        /// No host accepts some of the lost instances. `left` instances run afterwards.
+        /// Some of the lost instances can't be placed on any host. `left` is the number of instances that run after the loss.
         case lacksHost(left: Int, obstacle: HostPlacementReport?)
         case takesOver(by: String, age: Int?)
-        /// The service starts on that host once a user runs `mesh hosts drain --off`. The age is nil for a workload without data.
+        /// The service starts on the host `on` once a user runs `mesh hosts drain --off`. `age` is the age of the data there, or
+        /// nil for a workload without data.
         case waitsForCommand(on: String, age: Int?)
-        /// `mesh hosts drain --off` also needs `--accept-age`, because newer data is on an unresponsive host or the copy lacks
-        /// some volumes.
+        /// Like `waitsForCommand`, but `mesh hosts drain --off` also needs `--accept-age`. Either an unresponsive host has newer
+        /// data, or the copy lacks some volumes.
         case waitsForConsent(on: String, age: Int?, lacking: [String] = [])
-        /// The host has the copy, but can't start the service.
+        /// The host `on` has a copy of the service's data, but can't start the service.
         case blocked(on: String, reason: String?)
         case waitsForBackup(age: Int, place: String)
         /// The service waits for the lost host, because a local mount ties it there.
         case waitsForHost(Mount)
         case losesData
-        /// The lease loses its majority without this voter, so the service's home host has to stop the service.
+        /// The lost host votes on the service's failover lease. Without that vote the lease has no majority, so the service's
+        /// home host has to stop the service.
         case losesLease
         case needs(WorkloadName)
-        /// The host is running a job that is never started twice, so its run is lost.
+        /// The lost host is running a job that is never started twice, so no other host repeats the interrupted run.
         case endsRun
 
         package var isDown: Bool {
@@ -55,9 +57,9 @@ package struct LossForecast {
         package fileprivate(set) var unmet: Protection?
         /// Whether the next host would depend on a registry, since no other host is known to have the images.
         package fileprivate(set) var needsRegistry = false
-        /// The other services of the same project whose data may be restored from a different point in time.
+        /// The project's other services whose data may be restored from a different point in time than this service's data.
         package fileprivate(set) var apart: [String] = []
-        /// The workload's volume group; nil if it has no home host.
+        /// The workload's volume group (the services that share data or snapshots), or nil if the workload has no home host.
         package fileprivate(set) var group: VolumeGroup?
     }
 
@@ -68,8 +70,8 @@ package struct LossForecast {
     private let after: DomainVolumeView
     @Boxed private var placer: HostPlacer
 
-    /// - Parameter groups: the groups of all workloads with a home host. On a standalone host, groups have no home and are all
-    ///   lost with it.
+    /// - Parameter groups: the volume groups of all workloads that have a home host. On a standalone host, the groups name no
+    ///   home host, and all of them are lost with that host.
     package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: DomainVolumeView) {
         host = lost.host
         before = view
@@ -94,7 +96,8 @@ package struct LossForecast {
         }
         for (slot, record) in lost.details.runs
         where record.state == .begun && record.host == host && lost.assignments[slot] != nil {
-            // Retain an outcome in which the service is down, because the loss of its data matters more than an interrupted run.
+            // If the service is already predicted to be down, keep that outcome. The loss of the service's data matters more than
+            // an interrupted job run.
             guard !lines.contains(where: { $0.workload == slot.workload && $0.outcome.isDown }) else {
                 continue
             }
@@ -131,7 +134,7 @@ package struct LossForecast {
     // MARK: Volume groups
 
     private func outcomeOfLosingHome(_ group: VolumeGroup) -> Outcome? {
-        // A stopped service without data loses nothing.
+        // Report no outcome if the group has no volumes and all its services are stopped, because nothing is lost.
         guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
         if let mount = group.fixedMount { return .waitsForHost(mount) }
         let copies: RankedVolumeCopies = after.copies(of: group.volumes, home: host)
@@ -152,7 +155,8 @@ package struct LossForecast {
         return .waitsForConsent(on: older.host, age: copies.ageInSeconds(of: older), lacking: older.lacking)
     }
 
-    /// Returns the host that would take over the group, as the `VolumeController` of an operator host would choose it after its delay.
+    /// Returns the host to which the volume group would fail over automatically. The result is the choice that an operator host's
+    /// `VolumeController` would make after its failover delay.
     private func takeoverHost(_ group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
@@ -193,8 +197,8 @@ package struct LossForecast {
         return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
     }
 
-    /// Returns the group's services whose data is in other backups than the data of `member`. That happens if the last backups
-    /// predate the merging of the project's groups.
+    /// Returns the services in `group` whose data isn't in the same backup as the data of `member`. That happens if the last
+    /// backups were made before the project's volume groups were merged.
     private func servicesInOtherBackups(
         than member: VolumeGroup.Member, of group: VolumeGroup, _ outcome: Outcome
     )

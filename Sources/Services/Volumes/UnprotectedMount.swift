@@ -1,5 +1,6 @@
-// A writable mount that mesh doesn't copy, move or back up, although the config doesn't exclude it. This happens if its order or
-// a host's release predates mount roles, or if each instance has its own mount.
+// A writable mount that mesh doesn't copy, move or back up, although the config doesn't exclude it. This happens if each instance
+// has its own mount. It also happens if the workload's deployment order, or a host's release, predates mount roles (see
+// `MountRoles`).
 
 import Applications
 import HostClient

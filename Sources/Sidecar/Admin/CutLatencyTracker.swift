@@ -24,8 +24,8 @@ final class CutLatencyTracker {
     func recordFlowClose(_ record: FlowRecord) {
         guard record.event == .close, record.reason?.isLossOfAuthorization == true else { return }
         let now = MonotonicTime.current()
-        // Remember a connection that the peer cut. The peer may have received a newer policy first, so the cut may belong to the
-        // next policy change.
+        // Remember a connection that the peer cut. The peer may have received a newer policy before this sidecar did, so the
+        // cause may be the next policy change that arrives here.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))

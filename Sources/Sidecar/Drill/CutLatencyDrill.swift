@@ -55,7 +55,8 @@ final class CutLatencyDrill {
             side.onEvent = { [unowned self, unowned side] in handleCanaryEvent($0, $1, at: side.side) }
         }
         callee.handleInput(.listening(listener?.endpoints ?? []))
-        // Connect once, so that the calling canary looks up its callee. Then supply the callee's announcement.
+        // Open one flow, so that the caller canary (a synthetic sidecar) looks up its callee. Then answer that lookup with the
+        // callee's announcement.
         caller.openFlow(CanaryPair.port)
         deliverAnnouncements()
         tick()

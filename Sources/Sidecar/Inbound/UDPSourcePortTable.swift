@@ -12,8 +12,10 @@ final class UDPSourcePortTable {
     private var bySource: [Endpoint: [InboundUDPAssociation]] = [:]
     private let hasListener: (Endpoint) -> Bool
 
-    /// Creates an empty table. `hasListener` returns whether a socket is listening for the workload's outgoing datagrams to an
-    /// endpoint.
+    /// Creates an empty table.
+    ///
+    /// - Parameter hasListener: returns whether a socket is already listening for datagrams that the workload sends to the given
+    ///   endpoint.
     init(hasListener: @escaping (Endpoint) -> Bool) { self.hasListener = hasListener }
 
     func associations(from source: Endpoint) -> [InboundUDPAssociation] { bySource[source] ?? [] }

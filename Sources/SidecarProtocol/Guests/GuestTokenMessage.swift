@@ -3,7 +3,7 @@ import Primitives
 
 /// The messages by which hosts share guest tokens, and ask managers for their guests' certificates.
 package enum GuestTokenMessage: Hashable, Sendable {
-    /// The sender holds the unexpired tokens with these record IDs.
+    /// Lists the IDs of the `SharedGuestToken` records that the sender has and that haven't expired.
     case offer([[UInt8]])
     case fetch([[UInt8]])
     /// The next bytes of a `SharedGuestToken`, which may be larger than a message.

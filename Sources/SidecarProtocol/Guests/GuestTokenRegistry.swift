@@ -148,6 +148,7 @@ extension Limits {
     package static let guestTokensMaximum: Int = 256
     package static let guestRegisterBytes: Int = 8 << 20
     package static let guestTokenLife: MonotonicTime.Duration = .seconds(365 * 86_400)
-    /// The lifetime of a guest's issuer certificate. Hosts of earlier releases accept a cancelled guest for this long.
+    /// The lifetime of a guest's issuer certificate. After a guest's token is cancelled, hosts on earlier releases may keep
+    /// accepting the guest for this long.
     package static let guestLifetime: MonotonicTime.Duration = .seconds(86_400)
 }

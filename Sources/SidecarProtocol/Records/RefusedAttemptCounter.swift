@@ -34,9 +34,9 @@ package struct RefusedAttemptCounter: Sendable {
 
     /// Counts a refusal.
     ///
-    /// - Parameter isSecondHalf: whether the attempt accompanies another, as an AAAA query accompanies an A query, and so doesn't
-    ///   count as a repeat.
-    /// - Returns: the record to write, or nil for a repeat.
+    /// - Parameter isSecondHalf: true if the attempt accompanies another, as an AAAA query accompanies an A query. Such an
+    ///   attempt isn't counted as a repeat.
+    /// - Returns: the flow record to write, or nil if the same refusal was already recorded.
     package mutating func countRefusal(_ record: FlowRecord, isCompanionQuery isSecondHalf: Bool = false)
         -> FlowRecord?
     {

@@ -34,7 +34,8 @@ package struct TrustBundle: Hashable, Sendable {
             trustDomain: trustDomain, sequence: 1, firstID: nil, roster: ManagerRoster(founding: roots))
     }
 
-    /// Returns the next bundle, with its founding roots replaced. The roots of managers that were admitted later remain.
+    /// Returns the next version of this bundle, with `roots` as its founding roots (those trusted without an admission
+    /// statement). The roots of managers that were admitted later remain.
     package func nextBundle(foundingRoots roots: [Certificate]) throws(CertificateError) -> TrustBundle {
         var next = roster
         next.replaceFoundingRoots(with: roots)
@@ -63,8 +64,8 @@ package struct TrustBundle: Hashable, Sendable {
         var written = VersionedFields()
         written.known[FieldKey.trustDomain] = .text(trustDomain)
         written.known[FieldKey.sequence] = .unsigned(sequence)
-        // List at most eight roots in this field, because earlier releases read no more. Current releases take all roots from the
-        // roster.
+        // List at most eight roots in the `roots` field, because earlier releases read no more than that. Current releases take
+        // all roots from the `roster` field.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
         written.known[FieldKey.roots] = .byteStrings(roots.map(\.encoded))
@@ -149,7 +150,7 @@ extension TrustBundle {
 
 // MARK: - Verifying
 
-/// A leaf, or a node's own certificate, and the issuer that signed it.
+/// A leaf certificate (or a node's own certificate), together with the certificate of the issuer that signed it.
 package struct CertificateChain: Hashable, Sendable {
     package let leaf: Certificate
     package let issuer: Certificate
@@ -164,7 +165,8 @@ package struct CertificateChain: Hashable, Sendable {
 package struct VerifiedIdentity: Hashable, Sendable {
     package let identity: SPIFFEIdentity
     package let chain: CertificateChain
-    /// The earliest expiry of the leaf, issuer and root, without allowance for clock skew. A sidecar closes its own flows at this time.
+    /// The earliest expiry time of the leaf, issuer and root certificates, with no allowance for clock skew. A sidecar closes its
+    /// own flows at this time.
     package let validUntil: WallTime
 
     package var certificate: Certificate { chain.leaf }
@@ -186,8 +188,8 @@ extension TrustBundle {
         roster.isRootActive(certificate.issuerKeyID) && signingRoot(of: certificate) != nil
     }
 
-    /// Returns whether a host should request a replacement for `certificate`: after half of its lifetime, if the clock is before
-    /// its validity, or if its root may soon be dropped from the bundle.
+    /// Returns whether a host should request a replacement for `certificate`. That is the case if half of the certificate's
+    /// lifetime has passed, if the certificate isn't valid yet at `now`, or if its root may soon be dropped from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
         now >= CertificateLifetime(of: certificate).renewalTime(at: now)
             || roster.mayDropRemovedRootSoon(certificate.issuerKeyID)

@@ -51,8 +51,8 @@ package struct ChannelRule: Hashable, Sendable {
         return channels.contains("@") ? channels + "@*" : channels
     }
 
-    /// Returns whether the rule applies to the peer `workload`. The rule never applies to `own`, the workload that has the rule,
-    /// because its own replicas share all channels.
+    /// Returns whether the rule applies to the peer `workload`. `own` is the workload whose config contains the rule. The rule
+    /// never applies to `own`, because a workload's replicas share all channels.
     package func applies(toPeer workload: WorkloadName, ownWorkload own: WorkloadName) -> Bool {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }

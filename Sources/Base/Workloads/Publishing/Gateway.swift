@@ -1,4 +1,5 @@
-// Gateways: launches without a program, whose published ports are forwarded to other workloads. Each host runs one for `mesh apply`.
+// Support for gateways. A gateway is a sidecar that is launched without a program, and forwards its published ports to other
+// workloads. Each host runs one for `mesh apply`.
 
 import Identity
 import Primitives
@@ -26,8 +27,8 @@ extension WorkloadConfiguration {
         accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
     }
 
-    /// The ports that gateways may call in addition to the automatically detected ones. With these ports, a program that listens
-    /// only on 127.0.0.1 is reachable through its published port, as it is without a gateway.
+    /// The ports that gateways may connect to, in addition to the automatically detected listening ports. This keeps a program
+    /// that listens only on 127.0.0.1 reachable through its published port, as it would be without a gateway.
     package var gatewayPorts: [ServicePort] {
         guard servesDetectedPorts, let index = gatewayAcceptIndex else { return [] }
         return accepts[index].ports.map { ServicePort($0, .tcp) }

@@ -1,6 +1,6 @@
 // The compose project that a spec belongs to, with the names that Docker would use.
 //
-//   STATE/compose/NAMESPACE    the `ComposeProjectIdentity`, which outlives the project's deployment orders
+// The file STATE/compose/NAMESPACE stores the project's `ComposeProjectIdentity`, and outlives the project's deployment orders.
 
 import Identity
 import Primitives

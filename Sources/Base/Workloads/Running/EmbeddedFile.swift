@@ -4,7 +4,7 @@
 import Primitives
 
 package struct EmbeddedFile: Hashable, Sendable {
-    /// The volume's name in its workload's namespace, followed by a path if the volume is a directory.
+    /// The volume's name, without the workload's namespace. If the volume is a directory, the file's path inside it follows.
     package var name: String
     package var mode: UInt32
     package var user: UInt32

@@ -2,14 +2,14 @@
 //
 // Theory of operation
 //
-//   TCP detects a dead path after minutes, and the lease after 30 s. To fail over sooner, a sidecar expects a
-//   reply whenever it opens a flow, and probes with CALLS, which every peer answers:
+//   TCP takes minutes to detect a dead path, and a session's lease takes 30 s to expire. To fail over sooner, a sidecar
+//   expects a reply whenever it opens a flow, and probes with a CALLS message, which every peer answers:
 //
 //     flow opens ──(no reply in `livenessProbeDelay`)──▶ probe ──(no reply)──▶ unresponsive: dial in parallel
 //
-//   An idle session is probed immediately, and the flow is only offered, so that it can move to the next
-//   session. Open flows stay on an unresponsive session until its lease expires, because the path may
-//   recover. The session closes at once if it can't recover: one end has lost all its initial addresses.
+//   An idle session is probed immediately. The new flow is only offered (its data is held back), so that it can move to the
+//   next session. Open flows stay on an unresponsive session until the lease expires, because the path may recover. If one
+//   end has lost all the addresses that it started with, the session can't recover, and closes at once.
 
 import Identity
 import Primitives
@@ -42,7 +42,7 @@ extension SidecarCore {
     /// The addresses of both ends when a session began.
     struct AddressesAtSessionStart {
         var own: Set<IPAddress> = []
-        /// The peer's announced addresses. Empty for an inbound session.
+        /// The addresses that the peer had announced when the session began. Empty if the peer opened the session.
         var theirs: Set<IPAddress> = []
     }
 
@@ -85,9 +85,9 @@ extension SidecarCore {
             let due = since + Limits.livenessProbeDelay
             return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(on: id)
         }
-        // Extend the wait while data is moving, because the reply may be queued behind the data. Sent data may just be filling
-        // kernel buffers, so it extends the wait a limited number of times. A peer of an earlier release gets more extensions,
-        // because it closes this session when a new one arrives.
+        // Extend the wait while data is moving, because the probe's reply may be queued behind the data. Outgoing data may just
+        // be filling kernel buffers, so sending alone earns a limited number of extensions. A peer on an earlier release gets
+        // more extensions, because such a peer closes this session when a new session arrives.
         let before = link.liveness.byteCounts
         let after = byteCounts(on: link)
         let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
@@ -116,7 +116,7 @@ extension SidecarCore {
         else { return }
         links[id]?.liveness.isUnresponsive = true
         if link.isRetired {
-            // The session was already unresponsive, and the grace period from `failOver` has expired.
+            // If the session was already unresponsive before this timeout, the grace period that `failOver` started has now expired.
             if link.liveness.isUnresponsive { cutOpeningFlows(on: link) }
             return closeSessionIfAddressesChanged(id)
         }
@@ -127,7 +127,8 @@ extension SidecarCore {
 
     // MARK: Failover
 
-    /// Retires a session in favor of a newer one, and moves its offered flows if it is unresponsive.
+    /// Retires the session `old` in favor of `new`. If `old` is unresponsive, also retries its offered flows (those that still
+    /// hold back their data) elsewhere.
     mutating func failOver(_ old: LinkID, to new: LinkID) {
         retireSession(old, inFavourOf: new, or: old)
         guard let link = links[old], link.liveness.isUnresponsive else { return }
@@ -136,16 +137,17 @@ extension SidecarCore {
             if flow.isOffered {
                 retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
             } else if flow.port.protocol == .udp {
-                // Close UDP flows. The next datagram creates a new association.
+                // Close a UDP flow instead of moving it, because the program's next datagram creates a new flow.
                 cutFlow(id, .sessionLost, notifyPeer: true)
             }
         }
-        // Allow a grace period. A peer that was only paused replies on both sessions, in either order.
+        // Give the old session a grace period. A peer that was merely paused replies on both sessions, and either reply may
+        // arrive first.
         timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
         closeSessionIfAddressesChanged(old)
     }
 
-    /// Cuts the flows that are still opening. Their programs can reconnect over the newer session.
+    /// Closes the session's outbound flows that are still opening. The calling programs can reconnect over the newer session.
     private mutating func cutOpeningFlows(on link: Link) {
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
@@ -224,6 +226,6 @@ extension Limits {
     /// How long to wait for a reply before sending a probe, and how long the probe may take.
     static let livenessProbeDelay = MonotonicTime.Duration.milliseconds(300)
     static let livenessProbeTimeout = MonotonicTime.Duration.milliseconds(700)
-    /// The minimum number of bytes sent within the probe timeout on a live, saturated path.
+    /// A network path counts as alive but saturated if at least this many bytes are sent within the probe timeout.
     static let saturatedPathBytes: UInt64 = 65_536
 }

@@ -114,8 +114,8 @@ enum TrustDomainStorage {
         return domain
     }
 
-    /// Throws if root's domain is still in the system service's directory. mesh-system.service moves it back when it stops, but a
-    /// power failure prevents that.
+    /// Throws if the root user's trust domain is still in the directory of mesh-system.service. That service moves the domain
+    /// back when it stops, but can't do so after a power failure.
     private static func throwIfSystemDomainRemains(in paths: MeshPaths) throws(FileError) {
         var shared: MeshPaths = paths
         shared.domain = MeshPaths.systemDomain
@@ -158,7 +158,8 @@ extension TrustDomainStorage {
     private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError)
         -> IssuerKeyMaterial
     {
-        // An issuer without a trust directory means that a domain existed here, so don't silently create a different one.
+        // If there is an issuer certificate but no trust directory, a trust domain existed here before. Don't silently create a
+        // different one.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
                 paths.trustDirectory, "missing, although \(paths.issuerDirectory) exists",

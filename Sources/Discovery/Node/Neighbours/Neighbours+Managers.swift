@@ -1,8 +1,8 @@
-// Distribution of manager statements between hosts.
+// Distributes manager statements (signed changes to the set of managers) between hosts.
 //
-// A node sends each neighbour all statements in its bundle when they connect and whenever the bundle changes. It passes unknown
-// statements to its issuer, which verifies them and writes the next bundle. Handshakes carry the statements too: a host that was
-// offline can't verify a neighbour with a new root, but learns of that root from the failed attempt.
+// A node sends a neighbour all statements in its trust bundle when the two connect, and whenever the bundle changes. A node
+// passes unknown statements to its issuer, which verifies them and writes the next bundle. Handshakes carry the statements too. A
+// host that was offline can't verify a neighbour that has a new root, but learns of that root from the failed handshake.
 
 import Identity
 import NIOCore
@@ -34,8 +34,8 @@ extension Neighbours {
         else {
             return
         }
-        // Delay the renewal until the managers know of the removal. Otherwise they would wait for the removed root to renew the
-        // certificates.
+        // Delay the certificate renewal until the managers know that the root was removed. Otherwise the managers would wait for
+        // the removed root to renew the certificates.
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) {
             self.renewCertificates()
             self.credential.renew()
@@ -49,8 +49,8 @@ extension Neighbours {
     }
 
     func importManagerStatements(fromClosed link: NeighbourLink) {
-        // Fall back to the handshake's statements, because a host whose root was removed completes its side of the handshake but
-        // receives nothing afterwards.
+        // If no statements arrived over the connection, use those from the handshake. A host whose root was removed completes its
+        // side of the handshake, but receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
         guard !offered.isEmpty else { return }
         learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
@@ -71,7 +71,8 @@ extension Neighbours {
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
         var room = Limits.nodeFrameBytesMaximum / 2
-        // Shuffle the lists, so that one neighbour's junk can't keep crowding out another's statements.
+        // Shuffle the neighbours' lists, because the request's size is limited. One neighbour's invalid statements then can't
+        // keep crowding out another's.
         let lists = (links.values.map(\.statements) + [learning.ofOutsiders]).shuffled()
         learning.ofOutsiders = []
         let offered = Array(
@@ -89,8 +90,8 @@ extension Neighbours {
         }
     }
 
-    /// Returns the IDs of the offered statements by which a host takes over as manager, if this node accepts them. A node that
-    /// has just started accepts none, because it hasn't had time to hear from a manager.
+    /// Returns the IDs of the takeover statements in `offered` that this node accepts. With such a statement, a host makes itself
+    /// a manager. A node that has just started accepts none, because it hasn't had time to hear from an existing manager.
     private func acceptedTakeoverIDs(in offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
         let silence = TestOverridableDurations.takeoverSilence / 2
@@ -104,8 +105,8 @@ extension Neighbours {
         return statements.filter { $0.kind == .takeover && rule.acceptsTakeover($0, in: roster) }.map(\.id)
     }
 
-    /// Periodically checks again whether to accept a standby's takeover as manager. If the issuer certificate's lifetime is under
-    /// 20 times `Limits.leafLifetime`, the same timer also requests renewals.
+    /// Starts a repeating timer that reconsiders whether to accept a standby host's takeover as manager. The timer also requests
+    /// certificate renewals if the issuer certificate's lifetime is less than 20 times `Limits.leafLifetime`.
     func schedulePeriodicTrustCheck(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)

@@ -1,4 +1,4 @@
-// Queries about the workloads that the domain is to run, on whichever host.
+// Queries about the workloads that are deployed to the domain, regardless of which host runs them.
 
 import HostSupport
 import Identity

@@ -82,12 +82,13 @@ package struct OperatorKey {
             .signed(by: key, certificate: certificate)
     }
 
-    /// Re-signs an order that another key signed, in order to replace it. The timestamp advances no more than necessary.
+    /// Signs with this key a deployment order that another key signed, so that the result replaces the original. The order's
+    /// timestamp advances no more than necessary.
     package func orderSignedAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedAgain(by: key, certificate: certificate, in: bundle)
     }
 
-    /// Returns a signed order whose timestamp directly follows `former`.
+    /// Returns a signed deployment order whose timestamp is just after the time `former`.
     package func signedOrder(for subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
         orderSignedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }

@@ -8,7 +8,7 @@ extension MeshPaths {
     /// Returns the directories of the user who runs this process.
     package static func current() -> MeshPaths { current(ignoringVariables: []) }
 
-    /// Returns whether mesh's directories would differ without these environment variables, as they would in a systemd unit.
+    /// Returns whether mesh would use different directories if `variables` were unset, as they would be in a systemd unit.
     package static func areOverridden(by variables: [String]) -> Bool {
         current() != current(ignoringVariables: variables)
     }
@@ -23,7 +23,7 @@ extension MeshPaths {
         return paths
     }
 
-    /// Selects the system-wide domain directory if these paths lead to the node that all users share.
+    /// Switches `domain` to the system-wide domain directory if `nodeDirectory` leads to the node that all users share.
     mutating func selectDomainDirectory() {
         if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
             domain = MeshPaths.systemDomain

@@ -10,7 +10,7 @@ package struct ComposeKey: Sendable {
         /// The key is implemented differently than in Docker, as the text explains.
         case otherwise(String)
         case withoutEffect(NoEffectReason)
-        /// A mesh-specific setting that has no effect as written, which makes `mesh check` fail.
+        /// The key is a mesh-specific setting that has no effect in the way it is written. Such a key makes `mesh check` fail.
         case ignored(String, fix: String)
         case refused(String, fix: String)
     }
@@ -40,7 +40,7 @@ package struct ComposeKey: Sendable {
 
     /// The content allowed below a key.
     package indirect enum Content: Sendable {
-        /// A value without nested keys that the table describes.
+        /// A plain value: the key table describes no keys below it.
         case value
         /// A mapping with these keys, or a list of such mappings.
         case keys([ComposeKey])

@@ -14,7 +14,7 @@ package struct ComposeProject: Sendable {
         package var profiles: Set<String>
         /// The project name that the user gave, which overrides the files'.
         package var name: String?
-        /// The project's identity, once it is known. Takes precedence over `name`.
+        /// The project's names in mesh and docker (`ComposeProjectIdentity`), once they are known. If set, this overrides `name`.
         @Boxed package var identity: ComposeProjectIdentity?
         package var home: String
         /// Parses a file into one tree per YAML document. Later documents override earlier ones.
@@ -242,8 +242,8 @@ private struct ComposeFileLoader {
         }
     }
 
-    /// Substitutes a file's variables. Under `volumes:`, the project's name is substituted without normalization, because the
-    /// data is stored under that spelling.
+    /// Substitutes the variables in a file. Under `volumes:`, `COMPOSE_PROJECT_NAME` expands to the project's name as written
+    /// instead of the normalized name, because the volumes' data is stored under that spelling.
     private mutating func interpolated(file tree: ComposeValue) throws(FileNote) -> ComposeValue {
         let value = try interpolated(tree)
         let name = variables["COMPOSE_PROJECT_NAME"]

@@ -6,11 +6,11 @@ import Workloads
 package struct ManifestField: Sendable {
     /// The content allowed below a field.
     package indirect enum Content: Sendable {
-        /// A value without nested fields that the table describes.
+        /// A plain value: the field table describes no fields below it.
         case value
         /// A mapping with these fields, or a list of such mappings.
         case fields([ManifestField])
-        /// Like `fields`, but the nested fields are processed by this field's own `read` function.
+        /// A mapping as in `fields`, except that this field's `read` function processes the nested fields itself.
         case own([ManifestField])
 
         var nestedFields: [ManifestField] {

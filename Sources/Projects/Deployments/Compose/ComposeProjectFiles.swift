@@ -111,7 +111,8 @@ package struct ComposeProjectFiles {
     /// override file that they don't need.
     package static func containsOnlyComments(_ bytes: [UInt8]) -> Bool { firstNonCommentLine(bytes) == nil }
 
-    /// Returns whether a file without services starts with a compose top-level key, so that it can serve as an override file.
+    /// Returns whether a file that defines no services can serve as a compose override file. The test is whether the file starts
+    /// with one of compose's top-level keys.
     package static func looksLikeOverrideFile(_ bytes: [UInt8]) -> Bool {
         let keys: [String] = ["name:", "version:", "volumes:", "networks:", "secrets:", "configs:", "x-"]
         return firstNonCommentLine(bytes).map { keys.contains(where: $0.hasPrefix) } == true
@@ -149,7 +150,7 @@ package struct ComposeProjectFiles {
     {
         var environment = try ComposeEnvironment(options, in: directory, followsVariables: followsVariables)
         let first: String = ComposeEnvironment.initialEnvFileDirectory(options)
-        // The `.env` of the command's directory takes precedence over the project's, as the shell's variables do.
+        // The `.env` file in the command's directory overrides the project's `.env`, so treat its variables like the shell's.
         if isSearched, followsVariables, environment.namedFiles.isEmpty,
             FilePath.resolvingSymlinks(first) != FilePath.resolvingSymlinks(directory)
         {

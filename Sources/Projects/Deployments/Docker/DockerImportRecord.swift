@@ -14,7 +14,8 @@ package struct DockerImportRecord {
     private var stopped: [(id: String, restart: String, wasRunning: Bool)] = []
     /// The volumes that the import has created and that haven't been used yet, so a retry may replace them.
     package private(set) var volumes: [String] = []
-    /// The id and start time of each container at the time the copies were completed, or nil if they aren't complete yet.
+    /// The id and start time of each docker container when the copying of the volumes finished, or nil if the copying hasn't
+    /// finished yet.
     package private(set) var runs: [String]?
     /// The docker volumes that were copied. Records written by earlier releases lack this list.
     package private(set) var imports: [ImportedVolume] = []

@@ -27,8 +27,9 @@ package struct PlanExecutor {
     }
 
     private static let conflictsMaximum: Int = 3
-    /// The maximum number of replans after preparatory steps. Installing files, joining the domain, importing from docker,
-    /// inviting and sharing each need one.
+    /// The maximum number of times that a command is planned again after a preparatory step. Each of these steps needs a new
+    /// plan: installing files, joining the domain, importing from docker, inviting hosts, and transferring standalone workloads
+    /// to the domain.
     private static let preparationsMaximum: Int = 8
     /// How long to retry a refusal that may be caused by an outdated host status. A restored or moved volume is reported within a
     /// second.
@@ -45,7 +46,7 @@ package struct PlanExecutor {
     private let source: (any ProjectSource)?
     private var archives: [String: [UInt8]] = [:]
     private var scopes: [OrderScope: DomainHosts] = [:]
-    /// The ids of the processes that were running on this host before the plan's first deployment order, by workload.
+    /// The PIDs that each workload had running on this host before the executor submitted the plan's first deployment order.
     private var processes: [WorkloadName: Set<Int32>]?
 
     package init(_ directories: MeshDirectories, source: (any ProjectSource)? = nil) {

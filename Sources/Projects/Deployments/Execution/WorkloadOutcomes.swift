@@ -9,8 +9,8 @@ import Primitives
 import Workloads
 
 package struct WorkloadOutcomes {
-    /// User workloads that are in mesh's reserved namespace. Unlike mesh's own workloads there, they aren't hidden from the
-    /// output. See `ReservedNamespace`.
+    /// The user's workloads that are in mesh's reserved namespace (see `ReservedNamespace`). The output hides mesh's own
+    /// workloads in that namespace, but shows these.
     package var intruders: Set<WorkloadName> = []
     private(set) var failed: Set<WorkloadName> = []
     /// The operations of a plan that is previewed rather than executed.

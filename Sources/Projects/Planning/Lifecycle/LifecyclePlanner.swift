@@ -51,7 +51,8 @@ struct LifecyclePlanner {
                     || facts[scope]?.hasExitedInstance(of: spec, includesJobs: named.contains(name)) == true
             }
             if scope == .domain { try requireOperatorKey(due) }
-            // In host scope, repeating the deployment order starts only the exited instances, so a new run number isn't always needed.
+            // A new run number restarts all instances, and isn't always needed. For a workload in host scope, submitting the same
+            // deployment order again starts only the instances that have exited.
             try planRestart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
@@ -77,7 +78,8 @@ struct LifecyclePlanner {
         if draft.defect != .refusesLate { try requireVolumesUnused(own, ignoring: Set(names)) }
         stopOneOffRuns()
         try plan(.remove, WorkloadSelection(names.filter(hasOrder)))
-        // Also wait for workloads that an interrupted command has removed, because their programs may still be stopping.
+        // Also wait for workloads that an earlier, interrupted command has already removed. Their deployment orders are gone, but
+        // their programs may still be stopping.
         for scope in OrderScope.allCases {
             let ending: [WorkloadName] = names.filter {
                 !hasOrder(for: $0) && facts[scope]?.assignments[$0] != nil
@@ -122,8 +124,8 @@ struct LifecyclePlanner {
         facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
     }
 
-    /// Plans the restart of each argument that names a single instance. For a rollback, returns those instances' workloads
-    /// instead. Throws for stop and remove, so that naming an instance never stops its whole workload.
+    /// Handles the arguments that name a single instance. For a restart, plans the restart of each such instance. For a rollback,
+    /// returns the instances' workloads. For stop and remove, throws, so that naming an instance never stops its whole workload.
     private func resolveInstanceArguments(for change: LifecycleChange, _ selection: WorkloadSelection)
         throws(PlanRefusal) -> [[WorkloadName]]
     {
@@ -159,11 +161,12 @@ struct LifecyclePlanner {
         var seen: Set<WorkloadName> = []
         for group in groups {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
-            // If this host has a local duplicate of a domain workload, stop and remove act only on the duplicate. All other
-            // changes act only on the domain's workload.
+            // A workload may be deployed both locally on this host and in the domain. Stop and remove then act only on the local
+            // deployment. All other changes act only on the domain's deployment.
             let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !belongsToDomain($0)) })
             let others: [WorkloadName] = names.filter { !here.contains($0) && belongsToDomain($0) }
-            // If a file or pattern also matches local workloads, change the domain's only if this host may operate all of them.
+            // If a file or pattern matches both local and domain workloads, change the domain workloads only if this host may
+            // deploy all of them.
             let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayOperate)
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
@@ -215,8 +218,8 @@ struct LifecyclePlanner {
         return StartDependency.shutdownLevels(of: names, among: specs)
     }
 
-    /// With docker compose's rules, returns the spec with all dependencies restored from its config. A start without dependencies
-    /// omits them from the spec.
+    /// If the command follows docker compose's rules, returns the spec with all dependencies restored from its config. The spec
+    /// lacks them if the workload was started without its dependencies.
     private func withAllDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
@@ -231,8 +234,9 @@ struct LifecyclePlanner {
 
     private func addStopOrders(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
         let orders: [PlannedOrder] = withPortRelays(names).compactMap { name in
-            // Stop an already stopped workload again in two cases: to turn a pause into a permanent stop, or to apply a timeout
-            // to a shutdown that an earlier command started.
+            // A workload that is already stopped gets another stop order in two cases. One is to turn a pause (a stop until a
+            // command has finished) into a permanent stop. The other is to apply a timeout to a shutdown that an earlier command
+            // started.
             guard case .run(let spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
                 !isStopped || facts[scope]?.orders[name]?.isPause == true
@@ -272,11 +276,11 @@ struct LifecyclePlanner {
         for name in names { draft.add(.confirmEnd(name, scope, report: .removed)) }
     }
 
-    /// Plans the restart of workloads in dependency order.
+    /// Plans the restart of workloads, dependencies first.
     ///
     /// - Parameters:
-    ///   - awaited: additional workloads to keep as dependencies, even if they aren't ready yet.
-    ///   - startsNewTurn: given the spec and whether the workload is stopped, returns whether all its instances restart.
+    ///   - awaited: workloads besides `names` that remain start dependencies, even if they aren't ready yet.
+    ///   - startsNewTurn: returns whether all instances of a workload restart, given its spec and whether it is stopped.
     private func planRestart(
         _ names: [WorkloadName], in scope: OrderScope, awaiting awaited: Set<WorkloadName> = [],
         startsNewTurn: (WorkloadSpec, Bool) -> Bool
@@ -321,8 +325,9 @@ struct LifecyclePlanner {
         for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
     }
 
-    /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. As
-    /// with docker, the applied directory takes precedence over another checkout, as long as the applied file exists.
+    /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. If the
+    /// command runs in another checkout, the directory from which the service was applied is still used, as with docker, as long
+    /// as the applied file exists.
     private func editSourceDirectory(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
@@ -351,21 +356,24 @@ struct LifecyclePlanner {
 }
 
 extension PlanDraft {
-    /// Lets a stopped or removed workload start with replaced directories, because its owner may have replaced the files on purpose.
+    /// Lets a stopped or removed workload start even if its directories have been replaced, because the workload's owner may have
+    /// replaced the files on purpose.
     func acceptReplacedDirectories(of spec: WorkloadSpec, for awaited: inout AwaitedState) {
         let order: PlacementOrder? = facts[awaited.scope]?.orders[spec.workload]
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
         guard awaited.isFirstStart else { return }
-        // Treat a missing directory inside the project as new. Such a directory isn't a mount point, so its absence can't mean a
-        // missing disk. If the workload was created without being started, the directory already exists but is empty.
+        // Treat a mounted directory inside the project as new if it is missing. Such a directory isn't a mount point, so its
+        // absence can't mean a missing disk. An empty directory also counts if the workload was created without being started,
+        // because the directory then already exists.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
                 && (willCreateDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
         }
     }
 
-    /// Adds a wait for a workload, and for its port relay if no gateway opens its ports.
+    /// Adds a plan step that waits for the workload. If no gateway opens the workload's published ports, also adds one for the
+    /// port relay (the workload that opens them instead).
     func addWaits(
         for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason,
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []

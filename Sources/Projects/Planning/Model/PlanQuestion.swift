@@ -12,9 +12,10 @@ package enum PlanQuestion: Hashable {
     case path(String)
     /// The other hosts that have each of these paths; answered by `pathOwners`.
     case pathOwners([String])
-    /// The volume markers of a path and of its parent directories; answered by `marks`.
+    /// The markers that identify a path or its parent directories as a volume; answered by `PlanAnswer.marks`.
     case marks(String)
-    /// The user's undelivered edits in a bind mount's directory; answered by `edits`.
+    /// The user's edits in a bind mount's directory that haven't been delivered to the mount's volume yet; answered by
+    /// `PlanAnswer.edits`.
     case edits(RelocatedBindMount)
     /// A regular file that can be embedded in a deployment order, unless a symbolic link points outside `confinement`; answered
     /// by `files`.
@@ -25,7 +26,7 @@ package enum PlanQuestion: Hashable {
     case generatedVolume(String)
     /// Whether this host has a volume; answered by `flag`.
     case hasVolume(String)
-    /// The user's directory that this host last used for a bind mount's volume; answered by `text`.
+    /// The directory of the user's in which this host last kept the given bind mount volume; answered by `PlanAnswer.text`.
     case bindDirectory(String)
     /// The archive of a directory; answered by `archive`, with nil if the directory is missing.
     case archive(of: String)
@@ -37,8 +38,8 @@ package enum PlanQuestion: Hashable {
     case lastBackupKey([String])
     /// The workload's previous deployment order; answered by `order`.
     case formerOrder(WorkloadName, OrderScope)
-    /// The compiled config of a spec that contains only the config's text, as the first releases stored it; answered by
-    /// `configuration`.
+    /// The result of compiling a config's text; answered by `PlanAnswer.configuration`. Needed for specs from the first releases,
+    /// which stored only the text.
     case configuration(text: [UInt8], source: String)
     /// Whether the image store has the image with this digest; answered by `flag`.
     case hasImage(ImageName, digest: String)
@@ -50,7 +51,7 @@ package enum PlanQuestion: Hashable {
     case managerAdvice
     /// The one-off runs of a namespace; answered by `runs`.
     case runs(namespace: String)
-    /// The blocked volumes of a workload's group; answered by `holds`.
+    /// The volumes in the workload's volume group on which no program may start; answered by `PlanAnswer.holds`.
     case holds(WorkloadName, OrderScope)
     case addressBook
     case policy

@@ -1,5 +1,6 @@
-// Encrypts the private parts of a host's status, which is stored on every host. Texts that may quote a program's output or a
-// password are encrypted for the hosts that may read that workload's orders.
+// Encrypts the private parts of a host's status, because every host stores that status. A text is private if it may quote a
+// program's output or a password. Such a text is encrypted for the hosts that may read the deployment orders of the text's
+// workload.
 
 import Identity
 import Primitives
@@ -65,7 +66,7 @@ extension OrderEncryptionLayer {
 }
 
 extension HostStatus {
-    /// Visits the private texts in the same order on every host.
+    /// Calls `change` with each private text of the status and the text's workload. The sequence of texts is the same on every host.
     fileprivate mutating func transformPrivateTexts(
         _ owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void
     ) {

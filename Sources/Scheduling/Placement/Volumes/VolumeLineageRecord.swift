@@ -1,5 +1,5 @@
-// A host's record of the identity of one of its volumes. It is stored outside the volumes' directory, which may be on the disk
-// that is missing, and it survives `mesh rm`. The host reports all its records in its status.
+// A host's record of the identity of one of its volumes. The record is stored outside the directory of the volumes, because the
+// disk with that directory may go missing. The record survives `mesh rm`. The host reports all such records in its host status.
 
 import Primitives
 
@@ -11,7 +11,7 @@ package struct VolumeLineageRecord: Hashable, Sendable {
             case missing
             /// The directory has no identity marker, or the marker of another volume.
             case foreign
-            /// The directory's marker is older than the host's record.
+            /// The identity marker in the directory has an older version than the host has recorded.
             case older
             /// The directory is empty, although it used to have entries.
             case emptied
@@ -24,7 +24,7 @@ package struct VolumeLineageRecord: Hashable, Sendable {
         }
 
         package let reason: Reason
-        /// The host that has the data, or newer data. Empty if no such host is known.
+        /// The host that has the volume's data, or a newer version of it. Empty if no such host is known.
         package let host: String
 
         package init(_ reason: Reason, host: String = "") {
@@ -33,19 +33,20 @@ package struct VolumeLineageRecord: Hashable, Sendable {
         }
     }
 
-    /// The volume's identity and history, or nil if the record only stores a start blocker in `hold`.
+    /// The volume's identity and version history. Nil if this record exists only to store `hold`, the reason why no program may start.
     package var lineage: VolumeLineage?
-    /// The point (version) in the directory's marker, or nil if it has no marker. A volume that is a single file never has one.
+    /// The volume version in the directory's identity marker, or nil if the directory has no marker. A volume that is a single
+    /// file never has a marker.
     package var marked: VolumeVersion?
     /// Whether the volume's directory has ever existed. The first launch creates it.
     package var isMade = false
     package var hadEntries = false
-    /// Whether an empty directory is normal for this volume, because its own program has emptied it before.
+    /// Whether the volume's own program has emptied the directory before. If so, an empty directory is normal for this volume.
     package var isSpool = false
     /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
     package var location = ""
-    /// The epoch up to which this data supersedes all other copies. Set when the data is explicitly adopted, restored or
-    /// accepted, and cleared once the volume is in use.
+    /// This data supersedes all other copies of the volume up to this epoch (a counter that increases with each new home host).
+    /// Set when the data is explicitly adopted, restored or accepted, and cleared once the volume is in use.
     package var chosenOver: UInt64?
     /// Whether the data in use was explicitly adopted, restored or accepted, rather than created here by `mesh apply`.
     package var wasChosen: Bool = false
@@ -55,7 +56,8 @@ package struct VolumeLineageRecord: Hashable, Sendable {
 
     package init() {}
 
-    /// The value of `chosenOver` if the data was restored from a backup, and otherwise nil. Restored data has the version number 0.
+    /// If the data was restored from a backup, the epoch up to which it supersedes other copies (`chosenOver`); otherwise nil.
+    /// Restored data is recognized by its version number 0.
     package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {

@@ -11,7 +11,7 @@ import Workloads
 
 struct HostAgentProcess {
     private var process: pid_t?
-    /// When the agent is restarted after it has exited.
+    /// The time at which to restart the agent, which has exited.
     private var startsAt: MonotonicTime?
     private var nextCheckAt = MonotonicTime(nanoseconds: 0)
 

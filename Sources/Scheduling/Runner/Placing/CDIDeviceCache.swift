@@ -1,5 +1,5 @@
-// Checks whether this host has the devices that specs name through CDI (Container Device Interface). `mesh` parses the CDI files,
-// and is run again when they change.
+// Checks whether this host has the CDI (Container Device Interface) devices that workload specs request. The cache runs the
+// `mesh` command to parse the CDI files, and runs it again when the files change.
 
 import Glibc
 import SystemIO

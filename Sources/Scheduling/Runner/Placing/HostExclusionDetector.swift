@@ -39,7 +39,7 @@ final class HostExclusionDetector {
 
     private func readStoredExclusion() -> HostExclusionReason? {
         if HostRestorationRecord(in: paths.replacedFile, paths) != nil { return .replaced }
-        // Skip a host that has never known another host, which avoids parsing its policy.
+        // Skip the check if this host has never known another host. That avoids parsing the policy.
         guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
             let issuer = PlacementContext.issuerCertificate(paths),
             let trust = try? trust.loadCurrent()
@@ -48,7 +48,8 @@ final class HostExclusionDetector {
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// Saves a replacement or clone that was detected through the domain's shared store. A host's removal is saved by the node instead.
+    /// If the domain's shared store shows that this host was replaced or cloned, saves that fact to disk and returns it. The
+    /// node, not this function, saves a host's removal.
     private func saveReceivedExclusion(_ placing: PlacementContext?) -> HostExclusionReason? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)

@@ -25,13 +25,13 @@ final class PlacementContext {
     var placer: HostPlacer
     var facts = HostPlacer.LocalHostState()
 
-    /// The current orders by key.
+    /// The current deployment orders, by their key in the store.
     var orders: OrderConflictResolver.CurrentOrders = [:]
-    /// The order that applied before the last change of each spec, for `mesh rollback`.
+    /// For each workload, the deployment order that applied before its spec last changed. `mesh rollback` uses these.
     var formerOrders: [String: [UInt8]] = [:]
-    /// The part of each order that the placer uses.
+    /// For each workload, the part of its deployment order that the placer (the scheduler) uses.
     var works: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:] { didSet { leases.isOutdated = true } }
-    /// The rollback orders of new versions that haven't passed their trial yet.
+    /// For each workload whose new version hasn't yet proved stable, the deployment order to roll back to.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFileStore
     lazy var leases = FailoverLeaseSet(paths)
@@ -50,18 +50,19 @@ final class PlacementContext {
     /// The domain's store, or nil in the host scope.
     var store: DomainStoreState?
     var reports = HostReportBuffer()
-    /// Workloads with local orders, which this host therefore doesn't run for the domain.
+    /// The workloads that have a local deployment order on this host. This host doesn't also run them for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
     /// Whether the host is shutting down, and so reports itself as drained regardless of its configured scheduling status.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// When this host stops reserving the workloads that it ran before a reboot; see `LeftoverContainerChanges.reserveWorkloadsAfterReboot`.
+    /// After a reboot, this host reserves the workloads that it ran before, until this time. See
+    /// `LeftoverContainerChanges.reserveWorkloadsAfterReboot`.
     var claimDeadline: MonotonicTime?
 
-    /// Whether any input has changed since the last decision.
+    /// Whether any input of the placer has changed since the last placement decision.
     var isOutdated = true
     private var decidedOn: [Slot: HostPlacer.LocalInstance] = [:]
-    /// When the next decision is due, regardless of the placer's own timers.
+    /// The time at which the placer must run again, even if none of its own timers is due.
     private var decidesAt: MonotonicTime?
     /// When `decidePlacement` must next be called, in addition to the placer's own timers.
     private var wakesAt: MonotonicTime?
@@ -194,7 +195,7 @@ final class PlacementContext {
         isOutdated = true
     }
 
-    /// Records which dependencies the other placer's workloads satisfy.
+    /// Records which start dependencies of this scope's workloads are satisfied by workloads of the `other` scope (local or domain).
     func updateMetDependencies(by other: PlacementContext) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isDependencyMet($0) })
         if met != facts.metNeeds {

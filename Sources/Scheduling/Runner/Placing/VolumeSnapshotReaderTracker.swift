@@ -1,8 +1,9 @@
-// Tracks instances that read a frozen snapshot of a volume's files (`GeneratedVolume`) instead of the volume.
+// Tracks instances that read frozen files instead of a volume. Frozen files are a snapshot of the volume that is embedded in a
+// deployment order (see `GeneratedVolume`).
 //
-// A workload that isn't pinned to a volume may run on a host other than the volume's home host, where it reads the frozen files.
-// If the real volume arrives, the workload uses it from its next start. A directory of frozen files is never treated as the
-// volume.
+// A workload that isn't pinned to a volume may run away from the volume's home host, and then reads the frozen files. If the real
+// volume moves to the workload's host, the workload uses the volume from its next start. A directory of frozen files is never
+// treated as the volume.
 
 import Glibc
 import Identity
@@ -13,11 +14,11 @@ import SystemIO
 import Workloads
 
 final class VolumeSnapshotReaderTracker {
-    /// The instances that read frozen files on this host, each with the volume that those files substitute for.
+    /// For each instance on this host that reads frozen files, the name of the volume that the files stand in for.
     private var volumes: [Slot: String] = [:]
 
-    /// Marks the directories that hold frozen files instead of a real volume. The host status omits them, and the host agent sets
-    /// them aside.
+    /// Marks the directories that hold frozen files instead of a real volume. The host status doesn't list a marked directory,
+    /// and the host agent sets the directory aside (keeps it under another name).
     func markSnapshotDirectories(_ supervisor: InstanceSupervisor, _ placing: PlacementContext) {
         volumes = volumes.filter { supervisor.kept[$0.key] != nil }
         for entry in supervisor.kept.values where entry.isWanted && entry.placement.scope == .domain {

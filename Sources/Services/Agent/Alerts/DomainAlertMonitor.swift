@@ -24,7 +24,8 @@ struct DomainAlertMonitor {
         else { return }
         nextLookAt = MonotonicTime.millisecondsExcludingSuspend() + DomainAlertMonitor.intervalMilliseconds
         var troubles: [AlertCondition] = []
-        // Only the first live host that reports lineages raises alerts for waiting services, so that each is reported once.
+        // Only one host raises the alerts for waiting services, so that each service is reported once: the first live host whose
+        // release reports volume histories (`lineages`).
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {

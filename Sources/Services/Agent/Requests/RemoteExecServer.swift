@@ -18,7 +18,8 @@ final class RemoteExecServer {
     private var outputs: [(descriptor: Int32, frame: RemoteExecFrameType)] = []
     /// The input chunks that aren't yet written to the program. An empty chunk means end of file.
     private var waiting: [ArraySlice<UInt8>] = []
-    /// Detects the program's first read if its input is only offered (`PeekedStandardInput`); nil after that read.
+    /// Detects when the program first reads its standard input, if the client has sent that input without consuming it
+    /// (`PeekedStandardInput`). Nil after that read.
     private var watch: FirstReadDetector?
     private var written: Int = 0
     /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.

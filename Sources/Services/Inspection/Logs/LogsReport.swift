@@ -6,8 +6,8 @@ import Identity
 import Workloads
 
 package struct LogsReport {
-    /// A closure that receives the programs' lines and mesh's own notices. While logs are followed, the closure is also called
-    /// with empty arguments, so that it can throw to stop.
+    /// A closure that receives the programs' log lines (`text`) and mesh's own notices (`remarks`). In follow mode, the closure
+    /// is also called with empty arguments, which gives it a chance to stop the output by throwing.
     package typealias Output = (_ text: [UInt8], _ remarks: String) throws -> Void
 
     private let wanted: LogSelection
@@ -18,9 +18,11 @@ package struct LogsReport {
     package var namesWorkloads: Bool?
     /// Whether docker compose's behaviour is imitated: lines get its prefixes, and a missing log isn't an error.
     package var followsCompose: Bool = false
-    /// docker compose's prefixes, by the name of the workload or program. `#` stands for the replica's number.
+    /// The line prefixes that docker compose would print, keyed by workload or program name. In a prefix, `#` stands for the
+    /// replica's number.
     package var containerLabels: [String: String] = [:]
-    /// Returns the workloads of a file. See the `applied` parameter of `LogNameResolver`.
+    /// Returns the workloads that a file defines, or those of the current directory's project for nil. Passed to
+    /// `LogNameResolver` as `applied`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
     /// - Parameter wanted: the selection, whose patterns are names as the user typed them.

@@ -1,4 +1,5 @@
-// Describes the writes that a service loses if it resumes from a set-aside (renamed and preserved) version of its volume.
+// A warning about the writes that a service loses if its volume is rolled back to a set-aside version (one that was kept under
+// another name).
 
 import AgentLogic
 import HostClient
@@ -9,7 +10,8 @@ import Workloads
 package struct RollbackLossWarning {
     package let text: String
 
-    /// Returns nil unless `title` names a set-aside version of a service's volume. The `@edits` directory doesn't count as a version.
+    /// Returns nil unless `title` names a set-aside version of a service's volume, such as `shop/data@a-20261224-120300`. The
+    /// `@edits` directory doesn't count as a version.
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
@@ -26,7 +28,8 @@ package struct RollbackLossWarning {
         if !others.isEmpty {
             text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"
         }
-        // Suggest a former home host's versions, because it has all the project's volumes as of the moment it was lost.
+        // Suggest the versions that were set aside on a former home host. That host has all the project's volumes from the same
+        // moment, when the host was lost.
         for status in statuses where !others.isEmpty && status.host != group.home {
             let versions: [String] = group.dataVolumes.compactMap { name in
                 status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()

@@ -36,9 +36,10 @@ package struct BindMountPathMap {
         return current != "/" && path.hasPrefix(current + "/") ? "." + path.dropFirst(current.count) : path
     }
 
-    /// Returns the volume of the bind mount at the path `text`, or nil if there is no unique match.
+    /// Returns the volume name of the bind mount at the path `text`, or nil if there is no unique match.
     ///
-    /// - Parameter namespace: the namespace of the project in the current directory, which may not be the checkout that was applied.
+    /// - Parameter namespace: the namespace of the project in the current directory. The project may have been applied from a
+    ///   different checkout.
     package func volume(at text: String, namespace: String?) -> String? {
         let current: String = FilePath.resolvingSymlinks(".")
         let path: String = MountRoles.absolutePath(text, in: current)
@@ -47,8 +48,8 @@ package struct BindMountPathMap {
             FilePath.resolvingSymlinks($0.value) == FilePath.resolvingSymlinks(path)
         }.map(\.key)
         if let ofProject {
-            // Prefer a volume whose directory matches, because the default name may belong to a bind mount in another of the
-            // project's directories.
+            // Prefer a volume whose recorded directory is `path`. The default volume name, `ofProject`, may belong to a bind
+            // mount in another of the project's directories.
             let own: String? = found.filter { $0.hasPrefix(ofProject) }.max()
             if own != nil || all[ofProject] != nil { return own ?? ofProject }
         }

@@ -1,8 +1,8 @@
-// Pins services with orders from earlier releases to their current host. Such orders let a service start anywhere, even if it
-// writes to a bind mount or an image's volume.
+// Pins a service to its current host if an earlier release wrote its deployment order. Such an order lets the service start on
+// any host, even if the service writes to a bind mount or an image's volume.
 //
-// A manager's agent re-signs the order with the current host as its home. Earlier releases obey the new order too, and nothing
-// restarts. The next `mesh apply` converts the mounts to data volumes.
+// A manager's agent signs the order again, with the current host as the service's home host. Earlier releases obey the new order
+// too, and nothing restarts. The next `mesh apply` converts the mounts to data volumes.
 
 import AgentLogic
 import Applications
@@ -21,8 +21,8 @@ package enum LegacyOrderPinning {
         _ spec: WorkloadSpec, on hosts: [HostStatusAndLiveness], _ surroundings: MountRoles.HostContext,
         imageVolumePaths declared: (String) -> [String]?
     ) -> WorkloadSpec {
-        // Skip an order whose mount roles an earlier release has stripped. Such an order still names the mounts' volumes, and the
-        // runner rejects it.
+        // Skip a deployment order from which an earlier release has stripped the mount roles (`spec.mounts`). Such an order still
+        // names the volumes of those mounts, and the runner rejects it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = spec.decodedConfiguration,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),
@@ -46,7 +46,8 @@ package enum LegacyOrderPinning {
         var found: [HostStatusAndLiveness] = hosts.filter {
             $0.isAlive && $0.hostStatus.assignments.keys.contains { $0.workload == spec.workload }
         }
-        // Fall back on the instance lists, because a stopped instance remains listed on its last host.
+        // If no host was found, search the instance lists in the host statuses, because a stopped instance remains listed on its
+        // last host.
         if found.isEmpty {
             found = hosts.filter {
                 $0.hostStatus.details.instances?.contains { $0.slot.workload == spec.workload } == true
@@ -55,7 +56,8 @@ package enum LegacyOrderPinning {
         return found.count == 1 ? found[0].hostStatus.host : nil
     }
 
-    /// Returns a function that pins a spec. Reads the domain's state only once, for use with all its orders.
+    /// Returns a function that pins a spec to its current host. The domain's state is read only once, and the function reuses it
+    /// for all deployment orders.
     static func makePinningFunction(_ domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [HostStatusAndLiveness] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths
@@ -68,7 +70,7 @@ package enum LegacyOrderPinning {
         }
     }
 
-    /// For `mesh upgrade`: a line for each service that is about to be pinned.
+    /// Returns the notes that `mesh upgrade` prints: one line for each service that is about to be pinned to its current host.
     package static func upgradeNotes(_ paths: MeshPaths) -> [String] {
         guard let domain = DomainHosts.connectIfSynced(paths), let pin = try? makePinningFunction(domain)
         else {

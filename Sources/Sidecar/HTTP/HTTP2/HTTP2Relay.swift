@@ -93,7 +93,8 @@ final class HTTP2Relay: HTTPRelay {
         let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
             upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
         }
-        // Announce a default limit after an error, so that the client can read mesh's error response.
+        // After an error, announce a default stream limit if no upstream has supplied one, so that the client can read mesh's
+        // error response.
         let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
             caller.announce(maxConcurrentStreams: limit)
@@ -295,12 +296,13 @@ final class HTTP2Relay: HTTPRelay {
         of call: HTTP2Exchange, _ closure: HTTP2Connection.CloseCause, wasSent: Bool
     ) {
         guard let upstream = call.upstream else { return }
-        // An unprocessed or cancelled request doesn't count as a failure, because the server may just be recycling its connection.
+        // Don't count a request as failed if the server left it unprocessed or cancelled it, because the server may just be
+        // recycling its connection.
         pool.reportRequestResult(
             &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
         detachFromUpstream(call)
         if call.isResponseComplete { return caller.stopClientUpload(of: call.stream) }
-        // The callee's sidecar reports a lost connection to its program as INTERNAL_ERROR.
+        // If the server's sidecar loses the connection to its program, that sidecar resets the stream with INTERNAL_ERROR.
         let isUnanswered: Bool = closure == .connectionLost || closure == .reset(.internalError)
         if let request = call.replay, call.moveCount < Self.movesMaximum,
             closure == .unprocessed && upstream.pipe.isOpened
@@ -376,8 +378,8 @@ final class HTTP2Relay: HTTPRelay {
         recordOutcome(call, response.outcome)
         defer { call.isResponseComplete = true }
         if call.response != nil || call.isResponseComplete {
-            // Reset the stream unless gRPC trailers can end it immediately. The reset drops buffered data, which may no longer be
-            // authorized.
+            // Reset the stream, unless this is a gRPC call that trailers can end immediately. A reset drops the buffered data,
+            // which the client may no longer be authorized to receive.
             guard call.isGRPC, !call.isResponseComplete,
                 stream.unsentByteCount == 0 || response.outcome == .aborted
             else {

@@ -1,8 +1,8 @@
-// Tests whether this host can assign a snapshot's file owners, before it agrees to store a copy.
+// Tests whether this host can give a snapshot's files their owners, before the host agrees to store a copy.
 //
-// A copy records its owners in the index, and only unpacking applies them. The usable ids form a range from 0, so a test `chown`
-// to the highest user and group covers all files. The store's file `owners` caches an upper bound, so that each update reads only
-// the changes.
+// A copy only records the owners in its index; they are applied when the copy is unpacked. The ids that a host can assign form a
+// range from 0, so one test `chown` to the highest user and group id covers all files. The file `owners` in the snapshot store
+// caches an upper bound of the ids, so that each update reads only the changes.
 
 import Glibc
 import HostSupport
@@ -62,7 +62,8 @@ struct SnapshotOwners: Equatable {
     /// Throws if this host can't assign the index's file owners in `directory`.
     func requireUsable(for index: PagedIndex, in directory: String) throws {
         var bound: SnapshotOwners = self
-        // If the cached bound fails, recompute it, because the file with the highest id may have been deleted since.
+        // If the cached highest ids can't be assigned, recompute them from the index, because the file with the highest id may
+        // have been deleted since.
         if try !bound.areUsable(in: directory) {
             bound = try SnapshotOwners(of: index)
             guard try bound != self && bound.areUsable(in: directory) else {

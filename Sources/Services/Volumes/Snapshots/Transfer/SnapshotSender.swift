@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 
 struct SnapshotSender {
-    /// Reads some blocks of a node from the volume itself.
+    /// Reads the given blocks of a file (an index node) from the live volume instead of the snapshot store.
     typealias LiveReader = (_ blocks: [Int], _ node: UInt64) throws -> [[UInt8]]
 
     /// The snapshot's digest. Two snapshots have the same digest exactly if they have the same content.
@@ -34,14 +34,15 @@ struct SnapshotSender {
         digest = index.digest
     }
 
-    /// Offers the snapshot, and returns once the other host has it on disk. After a draft, the link can't be reused.
+    /// Offers the snapshot, and returns once the other host has it on disk. The connection can't be reused after sending a draft
+    /// (an inconsistent snapshot of volumes that are being written).
     func send(_ offer: HostMessage, over link: some SnapshotLink) throws {
         try link.send(offer.encoded())
         switch try link.awaitResponse() {
         case .done: return
         case .morePages:
             try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())
-        // Don't send a draft to release 0.2.0, which would mistake it for a valid copy.
+        // A receiver on release 0.2.0 would mistake a draft (an inconsistent snapshot) for a valid copy, so don't send it one.
         case .more where isDraft: return
         case .more: try link.send(try index.unpagedIndex().encoded())
         default: throw HostMessage.unexpected
@@ -64,7 +65,8 @@ struct SnapshotSender {
                     }
                 }
             case .done:
-                // Consume the error that the receiver sends after a draft, which isn't a valid copy.
+                // A draft (an inconsistent snapshot) isn't a valid copy, so the receiver answers it with an error. Read and
+                // discard that error.
                 if isDraft { _ = try? link.awaitResponse() }
                 return
             default: throw HostMessage.unexpected

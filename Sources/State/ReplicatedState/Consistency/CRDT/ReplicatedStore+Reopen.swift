@@ -1,22 +1,23 @@
-// Spreads the changes of a departed replica that its seal (the agreement on its last change) has missed.
+// Spreads those changes of a departed replica that were missed by its seal (the replicas' agreement on its last change).
 //
 // Theory of operation
 //
-//   A seal needs the agreement of every replica that the sealer knows. A replica that it doesn't know yet may hold more: changes
-//   that their origin has sent only there, and then lost. Version vectors omit retired replicas, so they wouldn't show the
-//   difference.
+//   A seal needs the agreement of every replica that the sealing replica knows. A replica that the sealer doesn't know yet may
+//   hold more changes: the departed replica sent them only there, and then lost them. Version vectors omit retired replicas, so
+//   they wouldn't show the difference.
 //
-//   Such a replica lacks the seal, and can't join it. So it fetches the sealer's state, and finds the difference in the state's
-//   header. It then reopens the seal: the departed replica counts as sealed by a new change, `at` the previously agreed counter,
-//   which is now lower than the seen counter. Peers get the new change only by a state transfer. That tells them which changes
-//   are new to them, even if they have forgotten the departed replica's id. The id is retired again once all have seen the new
-//   change.
+//   The replica with the extra changes lacks the seal, and can't merge it. So that replica fetches the sealer's state, and finds
+//   the difference in the state's header. The replica then reopens the seal: the departed replica counts as sealed by a new
+//   change, `at` the previously agreed counter, which is now lower than the seen counter. Peers get the new change only by a
+//   state transfer. The transfer tells them which changes are new to them, even if they have forgotten the departed replica's
+//   id. The id is retired again once all replicas have seen the new change.
 //
-//   Each replica that learns of this requires a transfer too, because it may have removed values that the others have just imported.
+//   Each replica that learns of a reopened seal requires a state transfer too, because it may have removed values that the
+//   others have just imported.
 //
-//   A sender that has forgotten the id has also forgotten the agreed counter. A value that it lacks was then either deleted or
-//   never seen. It was deleted if a replica that took part in the seal is known to have had it (`participants`). Otherwise the
-//   value is kept, and reported.
+//   If the sender of a state has forgotten the departed replica's id, it has also forgotten the agreed counter. A value that the
+//   sender lacks was then either deleted or never seen. The value was deleted if a replica that took part in the seal is known
+//   to have had it (`participants`). Otherwise the value is kept, and reported.
 
 import Primitives
 
@@ -29,28 +30,33 @@ package struct PossiblyDeletedValues: Equatable, Sendable {
     let keys: [ByteString]
 }
 
-/// The differences between the seals of this store and those of an imported state.
+/// The result of comparing this store's seals (agreements on a departed replica's last change) with those of an imported state.
 struct SealDifferences {
-    /// The lifecycle states of the replicas whose seals are reopened, by replica index. They replace those of both sides.
+    /// The new lifecycle state of each replica whose seal is reopened, by replica index. This state overrides both this store's
+    /// and the imported one.
     var reopened: [Int: ReplicaLifecycle] = [:]
-    /// The indices of the replicas whose agreed last counter is known only as a lower bound.
+    /// The indices of the departed replicas for which this store knows only a lower bound of the last change counter that their
+    /// seal agreed on.
     var doubtful: [Int] = []
-    /// Whether peers need a state transfer, because the merged state may have changes that no log holds and no version vector shows.
+    /// Whether peers must fetch this store's whole state. The merged state may have changes that appear in no log and no version
+    /// vector, so peers wouldn't get them otherwise.
     var requiresTransfer: Bool = false
 }
 
 extension ReplicaLifecycle {
-    /// Whether this store had forgotten the replica, and registered it again because a delta or an import mentioned it. The
-    /// replica's counter is then not its agreed last counter.
+    /// Whether this store had forgotten the replica, and registered it again because a delta or an imported state mentioned it.
+    /// The counter stored for such a replica isn't the last counter that its seal agreed on.
     var wasForgottenEarlier: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTimestamp(raw: 0))
 
-    /// Returns the replica's agreed last counter and the time of its seal, given its seen counter, or nil if no seal is known.
+    /// Returns the counter of the replica's last change as agreed by its seal, and the seal's time. Returns nil if no seal is known.
+    ///
+    /// - Parameter seen: the highest counter that the store has seen from the replica.
     func sealedLastCounter(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        // A seen counter of zero means that an import has just introduced the replica. No seal has that counter.
+        // If `seen` is zero, an imported state has just introduced the replica. No seal has a counter of zero.
         case .retired(let time): wasForgottenEarlier || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
@@ -58,7 +64,8 @@ extension ReplicaLifecycle {
 }
 
 extension ReplicatedStore {
-    /// Returns a departed replica about whose last change the delta's origin and this store disagree, if there is one.
+    /// Returns a departed replica for which this store and the delta's author disagree on which change was the last. Returns nil
+    /// if there is none.
     func replicaWithDisputedSeal(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
@@ -68,7 +75,8 @@ extension ReplicatedStore {
                 return dot.replica
             }
         }
-        // Skip the remaining check while restoring, because the durable log has only deltas that were joined before.
+        // Skip the remaining check while restoring from the durable log, because that log has only deltas that this store has
+        // already merged once.
         guard !isRestoring else { return nil }
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
@@ -77,8 +85,8 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Returns a sealed replica of which the digest's sender has more changes than this store, and whose seal the digest doesn't
-    /// list. Returns nil if there is none.
+    /// Returns a replica whose seal may have missed changes, or nil if there is none. This store has sealed such a replica, but
+    /// the digest's sender has seen more of the replica's changes, and doesn't list the seal.
     func replicaWithMissedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
             hasAllChanges(of: entry.replica) && lastSeenCounter(of: entry.replica) < entry.counter
@@ -86,9 +94,10 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Compares this store's seals with those of an imported state, before merging it.
+    /// Compares this store's seals with those of an imported state, before that state is merged.
     ///
-    /// - Parameter theirs: the sender's counters, which are corrected for the replicas that it has forgotten.
+    /// - Parameter theirs: the sender's seen counters. For each replica that the sender has forgotten, the counter is replaced by
+    ///   an estimate.
     func compareSeals(of head: StateStreamDecoder.Header, _ positions: [Int], _ theirs: inout [UInt64])
         -> SealDifferences
     {
@@ -107,7 +116,8 @@ extension ReplicatedStore {
         return review
     }
 
-    /// Compares both sides' seals of a replica that both know, and reopens the seal if they disagree.
+    /// Compares this store's seal of one replica with the sender's, and reopens the seal if they disagree. Both stores must know
+    /// the replica.
     private func compareReplicaSeals(
         of index: Int, with row: Int, of head: StateStreamDecoder.Header, _ positions: [Int],
         _ review: inout SealDifferences
@@ -118,7 +128,8 @@ extension ReplicatedStore {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
                 !head.hasSeen(replicas.globalDot(by))
             {
-                // Keep the local state, because the seal is already reopened and the sender hasn't learned of that yet.
+                // Keep this store's lifecycle state for the replica. The seal is already reopened here, and the sender hasn't
+                // learned of that yet.
                 review.reopened[index] = standings[index]
             } else {
                 reopenSeal(index, at: min(other.counter, own?.counter ?? .max), other.time, &review)
@@ -135,7 +146,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Estimates how many of a replica's changes the sender had seen before it forgot that replica.
+    /// Estimates how many changes of the replica at `index` the imported state's sender had seen before it forgot that replica.
     private func estimateLastSeenCounter(
         of index: Int, forgottenBy head: StateStreamDecoder.Header, _ review: inout SealDifferences
     ) -> UInt64 {
@@ -147,8 +158,8 @@ extension ReplicatedStore {
             }
         }
         guard seen[index] > 0 else { return 0 }
-        // Require a state transfer. Even if the departed replica's changes have left no value, they may have removed values that
-        // the sender still has.
+        // Make peers fetch the whole state. Even if no value written by the departed replica remains, that replica's changes may
+        // have removed values that the sender still has.
         review.requiresTransfer = true
         let participants: Set<UInt64> = sealParticipantHashes(for: replicas.names[index], in: head)
         if participants.contains(replica.hash) { return seen[index] }
@@ -163,20 +174,20 @@ extension ReplicatedStore {
         return known
     }
 
-    /// Returns the hashes of the replicas that the sender's group knew when it sealed `departed`. The seal covers all changes of
-    /// `departed` that these replicas had.
+    /// Returns the ID hashes of the replicas that the sender's replica group knew when the group sealed `departed`. The seal
+    /// covers every change by `departed` that one of these replicas had.
     private func sealParticipantHashes(for departed: ReplicaID, in head: StateStreamDecoder.Header) -> Set<
         UInt64
     > {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
-        // Include this replica if the sender's group has retired an earlier epoch of it, after a clean shutdown or before a disk
-        // rollback.
+        // Include the local replica if the sender's group has retired one of its earlier IDs (a lower epoch), after a clean
+        // shutdown or before a disk rollback.
         for (index, name) in replicas.names.enumerated()
         where standings[index] == .left && name.isEarlierEpoch(of: replica) && head.hasRetired(name) {
             hashes.insert(replica.hash)
         }
-        // Include each replica that has seen more changes of the departed replica's next epoch than this store has. Such a
-        // replica was connected to the sealer.
+        // `successor` is the departed replica under a later ID (its next epoch). Include each replica that has seen more changes
+        // by `successor` than this store has. Such a replica was connected to the replica that made the seal.
         for (column, successor) in head.replicas.enumerated()
         where departed.isEarlierEpoch(of: successor) && !hasAllChanges(of: successor) {
             for (row, context) in head.contexts.enumerated()
@@ -187,7 +198,8 @@ extension ReplicatedStore {
         return hashes
     }
 
-    /// Marks a replica as sealed by the next local change, which `forceStateTransfer` writes.
+    /// Records in `review` that the replica is sealed again, by this store's next change. `forceStateTransfer` writes that change
+    /// later.
     private func reopenSeal(
         _ index: Int, at counter: UInt64, _ time: HybridTimestamp, _ review: inout SealDifferences
     ) {
@@ -195,10 +207,11 @@ extension ReplicatedStore {
         review.requiresTransfer = true
     }
 
-    /// Caps the causal contexts for the replicas whose seals are reopened. Call this before the counters advance.
+    /// For each replica whose seal is reopened, caps the causal contexts (what each replica is known to have seen) at this
+    /// store's seen counter. Call this before the counters advance.
     ///
-    /// Retiring a replica declared that all replicas had seen all its changes. That must not extend to the changes that the seal
-    /// missed, or a removal would delete values that its origin never had.
+    /// Retiring a replica declared that all replicas had seen all its changes. That declaration must not extend to the changes
+    /// that the seal missed. Otherwise a removal would delete values that the removing replica never had.
     mutating func capContextsOfReopenedSeals(_ review: SealDifferences) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
@@ -207,7 +220,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Applies the reopened seals. Call it after the sender's lifecycle states are adopted, and before any other change.
+    /// Stores the lifecycle states of the replicas whose seals are reopened. Call this after adopting the sender's lifecycle
+    /// states, and before making any other change.
     mutating func applyReopenedSeals(_ review: SealDifferences, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
@@ -216,7 +230,8 @@ extension ReplicatedStore {
         if review.requiresTransfer { forceStateTransfer(at: now) }
     }
 
-    /// Writes a change that peers can get only by a state transfer.
+    /// Writes a no-op change and drops this replica's records from the log, so that peers can get the change only by fetching the
+    /// whole state.
     private mutating func forceStateTransfer(at now: Now) {
         if let delta = writeNoOp(at: now) { joined.append(delta.encoded()) }
         log.dropRecords(ofOrigin: 0, upTo: .max)

@@ -167,8 +167,8 @@ extension RaftCore {
             let from = leaderState.reads[offset].from
             leaderState.reads[offset].index = commitIndex
             if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
-            // A follower that requests a read has elected no other leader. If that follower and the leader form a quorum, the
-            // read needs no heartbeat round to confirm the leadership.
+            // A follower that asks this leader for a read index hasn't elected another leader. So if the two form a quorum, the
+            // leadership is confirmed, and the read needs no heartbeat round.
             if highestValueReachedByQuorum(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
             if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true

@@ -127,7 +127,7 @@ extension StateServer {
         }
         guard reply.first == UInt8(ascii: "-"), let command else { return }
         statistics.calls[command.number].failed += 1
-        // Don't count an error again if the script merely passed it on from a command.
+        // If the script merely passed on a command's error, that error was already counted, so don't count it again.
         let isCounted = administration.scriptError.map { reply.dropFirst().starts(with: $0.bytes) } ?? false
         if !isCounted { countError(ByteString(Array(reply.dropFirst()))) }
     }

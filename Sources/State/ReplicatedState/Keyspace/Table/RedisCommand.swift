@@ -107,8 +107,8 @@ final class RedisCommand: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
-        // Flags for strong consistency, which COMMAND doesn't show. `needsLeader` marks a command that may write although it
-        // lacks the write flag.
+        // The next three flags are for strong consistency, and COMMAND doesn't show them. `needsLeader` marks a command that may
+        // write even though it doesn't have the write flag.
         static let needsLeader = Flags(rawValue: 1 << 28)
         static let writesCatalog = Flags(rawValue: 1 << 29)
         static let readsCatalog = Flags(rawValue: 1 << 30)
@@ -128,8 +128,11 @@ final class RedisCommand: Sendable {
     func acceptsArgumentCount(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
 }
 
-/// A specification of where a command's keys are. `begin` is an index (`@2`) or a keyword with a start index (`@WORD:1`). `find`
-/// is `lastkey:step:limit`, with the last key relative to the first, or `#keynumindex:firstkey:step`.
+/// Describes which of a command's arguments are keys.
+///
+/// `begin` says where the search starts: at an index (`@2`), or at a keyword that is searched for from an index (`@WORD:1`).
+/// `find` says how the keys follow: `lastkey:step:limit`, where `lastkey` is relative to the first key, or
+/// `#keynumindex:firstkey:step`.
 struct KeySpec {
     var flags: [Substring] = []
     var begin: Substring = ""

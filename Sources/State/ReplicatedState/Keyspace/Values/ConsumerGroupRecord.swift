@@ -9,14 +9,17 @@
 
 /// A single record of a consumer group's state. A nil value removes the record.
 enum ConsumerGroupRecord {
-    /// The group delivers the entries after this ID. `read` is the number of entries read up to it.
+    /// The group's starting position: the group delivers the stream entries after this ID. `read` is the number of entries that
+    /// were read up to this ID.
     case start(EntryID, read: Int64?)
-    /// The highest delivered ID. Used under eventual consistency, where deliveries don't change the group's `start` record.
+    /// The highest entry ID that the group has delivered. Eventual consistency uses this record, because deliveries there don't
+    /// update the group's `start` record.
     case progress(StreamGroup.ReadPosition?)
     /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
     case delivery(EntryID, StreamGroup.Delivery?)
-    /// The entry with this ID and content fingerprint was acknowledged, or was delivered with NOACK, and needs no further delivery.
+    /// Marks the stream entry with this ID and content fingerprint as needing no further delivery: the entry was acknowledged, or
+    /// was delivered with NOACK.
     case done(EntryID, fingerprint: UInt64?)
 
     /// Returns whether a name in a stream identifies a group record rather than an entry.
