@@ -19,8 +19,8 @@ struct LaunchPlan {
     var instance: InstanceID
     /// The file that the command's first word resolves to.
     @Boxed var executable: OpenExecutable
-    /// The digests of the executable. Root computes them early when launching for another user; otherwise they are computed while
-    /// the sidecar loads.
+    /// The digests of the executable. When root launches for another user, root computes the digests early. Otherwise they are
+    /// computed while the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
     /// The workload's environment.
@@ -34,8 +34,8 @@ struct LaunchPlan {
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
     var isService = false
-    /// Whether root's launcher has switched to another user. That user's right to the workload's name is stored only in the
-    /// running node.
+    /// Whether the launcher started as root and has switched to another user. Only the running node (the host's certificate
+    /// daemon) remembers that this user may use the workload's name.
     var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM

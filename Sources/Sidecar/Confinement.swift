@@ -21,8 +21,8 @@ extension Confinement {
         confineProcess(keepingCapabilities: sidecarCapabilities, allowing: sidecarCalls)
     }
 
-    /// Drops the capability to switch namespaces, on a thread that stays in its network namespace. That thread creates sockets,
-    /// and the event loop binds them.
+    /// Drops the calling thread's capability to switch namespaces. Call this on a thread that stays in its network namespace to
+    /// create sockets. The event loop binds those sockets.
     static func restrictNamespaceThread() {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }

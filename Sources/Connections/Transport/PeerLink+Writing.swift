@@ -33,8 +33,8 @@ extension PeerLink: LoopIterationEndHandler {
             if (session?.availableSendCredit(on: id) ?? 0) > 0 { enqueueStreamForSending(stream) }
         } else {
             stream.queue = bytes
-            // On a slow link, the stream may go to the front of the queue. It may do so only once per turn of the other queued
-            // streams, so that they don't starve.
+            // On a slow connection, the stream may jump to the front of the send queue. To avoid starving the other queued
+            // streams, it may jump again only after one of them has had a turn.
             enqueueStreamForSending(stream, atFront: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true

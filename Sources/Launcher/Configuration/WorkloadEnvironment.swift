@@ -15,7 +15,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
         // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload can't reach.
         unset("JOURNAL_STREAM")
-        // The runner has set these variables for mesh-launch alone.
+        // Hide these variables from the program. The runner set them for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
         unset(InstanceAddressInfo.variableName)
         unset(LeaseDeadlineFile.variableName)

@@ -89,7 +89,7 @@ struct ImageMounts {
         // Use short relative paths, so that nothing in the mount options needs escaping.
         try checked(chdir(plan.paths.imagesDirectory), "cannot enter \(plan.paths.imagesDirectory)")
         let changes = image.changes.relativePath
-        // Temporary changes are mounted `volatile`, because they needn't be synced to disk.
+        // If the workload's changes to the image are temporary, mount the overlay with `volatile`, which skips syncing them to disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
             + (image.changes.isKept ? "" : ",volatile")

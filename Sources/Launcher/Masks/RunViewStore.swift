@@ -1,12 +1,13 @@
-// The backing directory of a root workload's view of /run. It is on the file system of /run, so that entries can be hard links.
+// A workload that runs as root sees a separate directory (a view) in place of /run. This file manages the directory that stores
+// the view. That directory is on the same file system as /run, so that its entries can be hard links.
 //
 //   /run/mesh-views/NAME/run      the view's entries
 //                        0, z1…   sentinel files (marks)
 //                        new      the staging path of `AtomicEntryEditor`
 //
 // An entry that disappears from the view is treated as deleted by the workload, and is then deleted from the host too. That must
-// not happen if someone on the host deletes this directory. The sentinel files detect this: a recursive deletion reaches one of
-// them first, whether it works in alphabetical or directory order.
+// not happen if someone on the host deletes this directory. The sentinel files detect this case: a recursive deletion reaches a
+// sentinel file before `run`, whether the deletion works in alphabetical or directory order.
 
 import Glibc
 import Identity
@@ -48,7 +49,8 @@ final class RunViewStore {
     var hasSentinelFiles: Bool { marks.allSatisfy { access("\(top)/\($0)", F_OK) == 0 } }
 
     func restoreSentinelFiles() {
-        // Add sentinel files until one is listed before `run`. File systems list entries by age, in either direction, or by name hash.
+        // Add sentinel files until readdir returns one of them before `run`. The readdir order depends on the file system: oldest
+        // first, newest first, or by name hash.
         for name in marks { unlink("\(top)/\(name)") }
         marks = []
         for number in 0..<64 where number == 0 || isListedFirst("run") {
@@ -58,7 +60,8 @@ final class RunViewStore {
         }
     }
 
-    /// Renames the `run` directory away and back, so that it is listed last on a file system that lists the oldest entry first.
+    /// Renames the `run` directory and then renames it back. On a file system that lists the oldest entry first, this moves `run`
+    /// to the end of the listing.
     private func moveViewToEndOfListing() {
         let other: String = top + "/renewed"
         if rename(entriesPath, other) == 0 { rename(other, entriesPath) }
@@ -76,10 +79,11 @@ final class RunViewStore {
 
     static func viewNamePrefix(of instance: InstanceID) -> String { instance.bytes.prefix(8).hex + "-" }
 
-    /// Deletes the views left by killed launches. This doesn't reach the host directories that were mounted inside a view,
-    /// because those mounts don't exist in this process's mount namespace.
+    /// Deletes the views of /run that killed launches have left behind. Host directories that were mounted inside a view are safe
+    /// from this deletion, because those mounts don't exist in this process's mount namespace.
     static func removeAbandonedViews() {
-        // Skip the cleanup while another launch is creating a view, which isn't locked yet. A later launch cleans up instead.
+        // Skip the cleanup while another launch is creating a view, because that launch hasn't locked its view yet. A later
+        // launch cleans up instead.
         guard Directory.isPrivate(path), let gate = openAndLockDirectory(path, LOCK_EX | LOCK_NB) else {
             return
         }

@@ -54,7 +54,7 @@ package struct NetworkPlan: Equatable, Sendable {
         /// Whether this is a broadcast route, over which the kernel refuses to connect or send unless the socket has SO_BROADCAST.
         package var isBroadcast = false
         package var isInMainTable = true
-        /// Whether the route belongs in the workload's routing table for replies to outside clients.
+        /// Whether the route goes into the workload's separate routing table, which routes replies to clients outside the mesh.
         package var isOfPortRelay = false
         /// Of two routes to one destination, the kernel prefers the lower metric.
         package var metric: UInt32 = 0
@@ -65,7 +65,7 @@ package struct NetworkPlan: Equatable, Sendable {
         case mtu(String, UInt32)
         case address(AddressPrefix, String)
         case route(Route)
-        /// Packets from this address are routed by the port proxy's table.
+        /// A routing rule: packets with this source address use the port proxy's routing table.
         case portProxyRule(AddressPrefix)
     }
 
@@ -90,8 +90,8 @@ package struct NetworkPlan: Equatable, Sendable {
     /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
     package var stepsOfIPv6: [NamespacedStep]
 
-    /// The local routes for the substitute addresses under which outside clients appear to an IPv6-only listener. Adding them may
-    /// fail; with slirp, the route on eth0 does.
+    /// The local routes for the substitute addresses, which an IPv6-only listener sees in place of outside clients' real
+    /// addresses. Adding these routes may fail. With slirp, adding the route on eth0 does fail.
     package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
@@ -117,8 +117,8 @@ package struct NetworkPlan: Equatable, Sendable {
             steps += NetworkPlan.tapSetupSteps(besideVeth: datapath == .veth, source, gateway)
         }
         if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
-        // Add the local routes last, because their source address must already exist. Without an explicit source, a datagram to
-        // an address in these routes would come from that same address. The peer expects it from the workload's address.
+        // Add the local routes last, because their source address must already exist. The routes need an explicit source: without
+        // one, a datagram would get its destination address as its source, but the peer expects the workload's address.
         var locals = [
             AddressPrefix(
                 IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: own.ranges.own.first)), 16)
@@ -126,8 +126,8 @@ package struct NetworkPlan: Equatable, Sendable {
         if own.ranges.own != .original {
             locals.append(AddressPrefix(IPAddress(v4: SubstituteClientAddresses.base), 24))
         }
-        // A packet to the workload's own address reports eth0 as its device, and one to 127.0.0.1 reports lo. Add the route on
-        // both, because a reply that selects a device (IP_PKTINFO or SO_BINDTODEVICE) uses only that device's routes.
+        // Add each route on both lo and eth0. A packet to the workload's own address reports eth0 as its device, and a packet to
+        // 127.0.0.1 reports lo. A reply that selects a device (IP_PKTINFO or SO_BINDTODEVICE) uses only that device's routes.
         for local in locals {
             for (metric, device) in ["lo", NetworkPlan.workloadDevice].enumerated() {
                 let route = Route(
@@ -190,8 +190,9 @@ package struct NetworkPlan: Equatable, Sendable {
                 .route(Route(destination: destination, gateway: gateway, device: device, source: own)))
         }
         if besideVeth {
-            // A socket bound to eth0 can't use the TAP's routes, and the default route drops its packets. These broadcast routes
-            // make its connections fail immediately. The kernel would ignore an `unreachable` route for such a socket.
+            // A socket bound to eth0 can't use the TAP's routes, and the default route drops its packets. Add broadcast routes,
+            // so that such a socket's connections fail immediately. An `unreachable` route wouldn't work: the kernel ignores it
+            // for such a socket.
             steps += halves.map {
                 .route(
                     Route(destination: $0, device: workloadDevice, source: own, isBroadcast: true, metric: 1))

@@ -19,7 +19,7 @@ struct InitLoop {
     private var direct = RecentGroupSignals()
     /// Whether the workload has been asked to stop.
     private var isStopping = false
-    /// Handles default signal actions for the workload's program if it runs as PID 1; otherwise nil.
+    /// Emulates the default signal actions for a program that runs as PID 1. Nil if the workload's program isn't PID 1.
     private var processOne: PID1SignalEmulator?
     /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
     private var initHintAt: MonotonicTime?
@@ -96,8 +96,9 @@ struct InitLoop {
                 reapChildren()
             } else if follower?.handleSignal(signal) != true {
                 recordStopRequest(signal.number)
-                // Record a signal that a process sent, to recognize a duplicate that the launcher forwards. The launcher doesn't
-                // forward signals from the terminal, so handle those here.
+                // If a process sent the signal, record it, so that a second copy forwarded by the launcher is recognized as a
+                // duplicate. If the terminal sent the signal, handle it here, because the launcher doesn't forward terminal
+                // signals.
                 if signal.code <= 0 {
                     direct.record(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {

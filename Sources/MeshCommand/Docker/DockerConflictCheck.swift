@@ -1,5 +1,5 @@
-// Rejects a command if the containers or data that it refers to are outside this mesh project, usually in the local docker
-// engine. Such a command would otherwise succeed without the intended effect.
+// Rejects a command that refers to containers or data outside this mesh project, usually in the local docker engine. Without this
+// check, such a command would succeed but not have the intended effect.
 
 import Applications
 import Deployments
@@ -16,8 +16,8 @@ struct DockerConflictCheck {
 
     init(_ request: ProjectRequest) { self.request = request }
 
-    /// A client for the docker engine. Nil with `--ignore-docker`, or unless docker's settings select a local engine that this
-    /// user can access.
+    /// A client for the local docker engine. Nil with `--ignore-docker`. Also nil if docker's settings don't select a local
+    /// engine that this user can access.
     var client: DockerClient? {
         guard !request.has(.ignoreDocker),
             let socket = try? DockerSettings().engineEndpoint().socket,
@@ -36,8 +36,8 @@ struct DockerConflictCheck {
         }
         guard existing.allSatisfy(isStopped) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
-        // For `restart`, count docker's stopped containers too, because `restart` would start them. Ignore them if the project
-        // has ever been applied in mesh, because they are then leftovers.
+        // For `restart`, count docker's stopped containers too, because `restart` would start them. If the project has ever been
+        // applied in mesh, the stopped containers are leftovers, so ignore them.
         let countsStopped: Bool =
             request.verb == .restart && existing.isEmpty
             && KnownProjects(request.paths).localMetadata(ofNamespace: outline.namespace).typedDirectory

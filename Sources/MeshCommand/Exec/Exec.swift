@@ -68,8 +68,8 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// Returns an `PeekedStandardInput`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or `-d`, and
-    /// for a request from another host, whose input the agent passes with `-i`.
+    /// Returns a `PeekedStandardInput`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or
+    /// `-d`. Also returns nil for a request from another host, because the agent passes such a request's input with `-i`.
     func makeOnDemandInput() -> PeekedStandardInput? {
         interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : PeekedStandardInput()
     }

@@ -111,7 +111,8 @@ struct Explain: Command {
         return try ExplainedRequest(parsing: request)
     }
 
-    /// Resolves `text` to a workload name: that of the matching instances in `found`, or else `text` itself.
+    /// Returns the workload name that `text` refers to. `found` holds the workload names of the instances that match `text`. If
+    /// `found` is empty, `text` itself is parsed as the name. Throws if several workloads match.
     private static func resolveWorkloadName(_ text: String, matches found: [String]) throws(CommandError)
         -> WorkloadName
     {

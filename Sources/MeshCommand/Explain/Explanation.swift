@@ -42,8 +42,8 @@ struct Explanation {
     ) {
         self.caller = caller.description
         destination = .workload(callee, port)
-        // Evaluate every instance, because any of them may make or receive the call. The first instance of the other end
-        // represents all of that end's instances, because they share one identity.
+        // Evaluate every instance, because any instance may make or receive the call. Each is evaluated against only the first
+        // instance of the other workload, because all instances of a workload share one identity.
         for own in callers {
             let decision = DecisionPreview.callerDecision(
                 own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)

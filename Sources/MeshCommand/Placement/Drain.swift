@@ -102,8 +102,9 @@ struct Drain: Command {
             text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
     }
 
-    /// Returns the stopped projects that were ejected to docker. Docker now uses their bind mounts, so a move would mark live
-    /// data as outdated. Returns none unless this is the drained host, because no other host records an ejection.
+    /// Returns the stopped projects that `mesh eject` has handed over to docker. Docker now uses their bind mounts, so moving
+    /// their volumes would mark live data as outdated. Returns an empty set unless this command runs on the drained host, because
+    /// no other host records an ejection.
     private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
         let paths: MeshPaths = hosts.runner.paths
         guard host == ImageServerWorkload.localHostName(paths) else { return [] }
@@ -195,7 +196,8 @@ struct Drain: Command {
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
         guard !unseen.isEmpty else { return lines }
-        // Wait two heartbeats for the drained host's status. This host lacks these images, so it can't tell which volumes they declare.
+        // This host lacks the images of the `unseen` workloads, so it can't tell which volumes the images declare. Wait two
+        // heartbeats, and read the volumes from the drained host's status instead.
         sleep(2)
         let aside = try HostStatusLookup.hostStatus(of: host, hosts).volumes.subtracting(before.volumes)
             .filter {
@@ -208,8 +210,8 @@ struct Drain: Command {
     }
 
     private func declareHostOff(_ hosts: DomainHosts) throws -> CommandOutput {
-        // Accept an unknown host if workloads still have their home there, because they may be waiting for a host that was
-        // declared off earlier.
+        // Accept an unknown host if it is still the home host of some workloads. Those workloads may still be waiting for a host
+        // that was declared off earlier.
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {
             try HostStatusLookup.requireKnownHost(host, hosts)
         }

@@ -84,8 +84,8 @@ struct RemoteCommand {
         let variables: [String] = (exec.env + [FileTransfer.variableName]).compactMap { name in
             own[name].map { "\(name)=\($0)" }
         }
-        // Strip `-T` and the terminal options it cancels, because earlier releases don't know `-T`, and allocate no terminal by
-        // default.
+        // Strip `-T`, which earlier releases don't know, along with the terminal options that `-T` cancels. Without those
+        // options, no terminal is allocated.
         let options: [String] = words.dropLast(exec.command.count + 1).compactMap { word in
             guard exec.noTerminal else { return word }
             if ["--no-tty", "--no-TTY", "--tty"].contains(word) { return nil }

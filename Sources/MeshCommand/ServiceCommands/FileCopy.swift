@@ -1,7 +1,7 @@
 // Implements `mesh cp` by piping between the local tar and a `FileTransfer`, which `mesh exec` runs in the workload on any host.
 //
-// The stream passes through a `TarFilter`, because a workload isn't trusted. A workload controls its files, and under an earlier
-// release also the tar program that packs them.
+// The stream passes through a `TarFilter`, because a workload isn't trusted. A workload controls its own files. Under an earlier
+// release, the workload also controls the tar program that packs them.
 
 import Glibc
 import HostSupport
@@ -118,8 +118,8 @@ struct FileCopy {
         }
         options.hasDirectory = { $0.isEmpty || fileType(of: $0) == S_IFDIR }
         options.hasFile = { fileType(of: $0) == S_IFREG }
-        // Don't allow a top-level symbolic link to a directory, because the next copy to the same destination would be written
-        // into that directory.
+        // Reject a top-level entry that is a symlink to a directory. The next copy to the same destination would follow the
+        // symlink and write into that directory.
         options.allowsTopLink = { bytes in
             let target = String(decoding: bytes, as: UTF8.self)
             return FileStatus(target.hasPrefix("/") ? target : "\(directory)/\(target)")?.isDirectory != true

@@ -1,4 +1,4 @@
-// Converts a workload's configuration into the spec of a deployment order.
+// Converts a workload's configuration into a `WorkloadSpec`, the form in which a deployment stores it.
 
 import Identity
 import Primitives
@@ -24,7 +24,8 @@ extension WorkloadSpec {
     /// Returns this spec with the config embedded, both in binary form and as text. The text is for people and for hosts of
     /// earlier releases.
     ///
-    /// - Parameter former: the spec of the running programs, if they adopt the new spec without a restart; otherwise nil.
+    /// - Parameter former: the spec that the programs currently run with, if they switch to the new spec without a restart;
+    ///   otherwise nil.
     package func embedding(_ original: WorkloadConfiguration, runningSpec former: WorkloadSpec?)
         -> WorkloadSpec
     {

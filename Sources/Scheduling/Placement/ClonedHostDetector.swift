@@ -16,7 +16,7 @@ package struct RunnerRunIdentity: Hashable, Sendable {
     package var number: UInt64
     /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
-    /// The time of the `HostRestorationRecord` by which this machine became the host, or 0 if it wasn't restored.
+    /// The time at which this machine was restored from the host's backup (see `HostRestorationRecord`), or 0 if it wasn't restored.
     package var restoration: UInt64
     /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
     package var code: [UInt8] = []
@@ -41,7 +41,8 @@ package struct RunnerRunIdentity: Hashable, Sendable {
 package struct ClonedHostDetector: Sendable {
     /// The identity of this run, which is sent in this host's heartbeats.
     package private(set) var own: RunnerRunIdentity
-    /// Whether this machine is a clone, because an earlier run of the same host has proved that it is still alive.
+    /// Whether this machine is a clone. Set when a runner with the same host name, which started earlier, proves that it is still
+    /// alive.
     package private(set) var isClone = false
     private let key: [UInt8]
     private var lastHeard: UInt64?
@@ -52,12 +53,12 @@ package struct ClonedHostDetector: Sendable {
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
     }
 
-    /// Processes the run identity of a heartbeat that carries this host's name.
+    /// Handles a received heartbeat that carries this host's own name. `other` identifies the runner process that sent it.
     ///
-    /// - Returns: whether the identity belongs to a newly seen other run, which should be sent a heartbeat immediately.
+    /// - Returns: whether the sender is another, newly seen runner process, which should be sent a heartbeat immediately.
     package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
-        // Ignore this run's own identity. Also ignore a run with a different restoration time, because `HostRestorationRecord` settles
-        // the conflict between a restored host and its original.
+        // Ignore this runner's own heartbeats. Also ignore a runner with a different restoration time: that is a conflict between
+        // a restored host and its original, which `HostRestorationRecord` settles.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == authenticationCode(for: own) { isClone = true }
         if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }

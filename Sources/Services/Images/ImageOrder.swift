@@ -21,8 +21,8 @@ extension ImageStore {
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
             do throws(CommandError) { return try fetchImage(digest: ordered, as: name) } catch {
-                // Fall back to the tag only if the order has no registry origin, as in earlier releases, and no local image has
-                // that name. The tag may point to another image by now.
+                // The tag may point to another image by now. So fall back to the tag only if the deployment doesn't record the
+                // image's registry origin (earlier releases didn't), and no local image has that name.
                 guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
                 why = "; \(error.what)"
             }
@@ -36,7 +36,8 @@ extension ImageStore {
         }
     }
 
-    /// Fetches the image for a deployment order's digest: from another host, or from its registry by the digest of its index.
+    /// Fetches the image with the digest that a deployment specifies. The image comes from another host, or from its registry,
+    /// where it is requested by the digest of its multi-platform index.
     func fetchImage(digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: MultiPlatformImageInfo? = origin(of: digest, named: name)
@@ -57,8 +58,8 @@ extension ImageStore {
         return own
     }
 
-    /// Returns the image's registry origin from the stored orders. The orders are used because an image that came from another
-    /// host has no local record of its origin.
+    /// Looks up the image's registry origin in the stored deployment orders. The image itself can't be used for this, because an
+    /// image that came from another host has no local record of its origin.
     package func origin(of digest: String, named name: ImageName) -> MultiPlatformImageInfo? {
         StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.fullName]
@@ -67,7 +68,7 @@ extension ImageStore {
 }
 
 extension PeerImageFetcher {
-    /// Returns the digest that a stored order uses for the image `name`, or nil if no order uses that image.
+    /// Returns the digest that a stored deployment uses for the image `name`, or nil if no deployment uses that image.
     static func deployedDigest(_ name: ImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
             .first

@@ -62,8 +62,8 @@ extension RegistryLogin {
                 return (login, true)
             }
             if let login = RegistryLogin(encoded: entry?.value["auth"].text) { return (login, true) }
-            // Query `credsStore` only if `auths` has an entry for the registry; docker adds an empty one for each stored login.
-            // Other registries then don't cause a keyring to be opened.
+            // Query the `credsStore` helper only if `auths` has an entry for the registry; docker adds an empty entry for each
+            // stored login. This avoids opening a keyring for registries that have no login.
             if let entry, let login = queryCredentialHelper(content["credsStore"].text, for: entry.key) {
                 return (login, false)
             }

@@ -17,8 +17,8 @@ extension SitePlan {
         self.isWanted = isWanted
     }
 
-    /// Returns the routes of all current orders, and whether any of their workloads should run or is only paused. The domain's
-    /// routes come first.
+    /// Returns the site routes of all deployed workloads, with those deployed to the domain first. `isWanted` is true if any of
+    /// these workloads should run or is only paused.
     package static func currentRoutes(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
         var routes = [Route]()
         var isWanted = false
@@ -39,6 +39,6 @@ extension MeshPaths {
 }
 
 extension HostPeer {
-    /// Whether the host may run all workloads, and may therefore hold the keys that are valid for every site name.
+    /// Whether the host may run all workloads. Such a host may also hold the keys that are valid for every site name.
     package var mayRunEverything: Bool { runs.contains(.everything) }
 }

@@ -15,7 +15,7 @@ final class PublishedUDPPort: SocketHandler {
     private let socket: Int32
     private var line: PortPublication
     private unowned let driver: Driver
-    /// The client and local address to use for replies, for each client that has an association.
+    /// The pair of addresses (client and local) that replies use, for each client that has a UDP association.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
     /// The addresses of the datagram that is being handled.
     private var current = mesh_datagram_ends()
@@ -80,7 +80,7 @@ extension PublishedUDPPort: UDPAssociationOwner {
 
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
 
-    /// Returns nil, because the host has no socket for replies that come from other ports of the callee.
+    /// Returns nil. If the callee replies from a different port, the host has no socket through which to send that reply.
     func replyListener(at endpoint: Endpoint) -> DatagramListener? { nil }
 
     func removeListener(_ listener: DatagramListener) {}

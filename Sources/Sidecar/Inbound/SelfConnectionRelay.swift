@@ -15,7 +15,8 @@ import Workloads
 final class SelfConnectionRelay {
     private final class Listener: SocketHandler {
         let socket: Int32
-        /// The number of connections that were released from the kernel's queue but haven't been accepted yet.
+        /// The number of connections that this listener still expects: the kernel's queue has released their SYNs, but the
+        /// listener hasn't accepted them yet.
         var expected = 0
         var isForProgramOnly: Bool = false
         var timeout: Scheduled<Void>?
@@ -48,8 +49,8 @@ final class SelfConnectionRelay {
             listener = try openListener(endpoint, port)
         }
         listener.expected += 1
-        // Restrict this listener to the program's own connections if it leads to an HTTP port, because others would bypass
-        // request inspection.
+        // If this listener leads to an HTTP port, accept only the program's own connections. Connections from anyone else would
+        // bypass the inspection of HTTP requests.
         listener.isForProgramOnly = listener.isForProgramOnly || isHTTP && port != endpoint.port
         listener.timeout?.cancel()
         listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: SelfConnectionRelay.timeout) {
@@ -94,8 +95,9 @@ final class SelfConnectionRelay {
         close(listener.socket)
     }
 
-    /// Relays an accepted connection to the program's `port`. The connection may also come from a peer. As for any connection to
-    /// 127.0.0.1, a virtual IP source is mapped into the local half of the range.
+    /// Relays an accepted connection to the program's `port`. The connection may come from a peer as well as from the program. If
+    /// the source is a virtual IP, it is mapped into the local half of the virtual address range, as for any connection to
+    /// 127.0.0.1.
     private func relayToProgram(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,

@@ -35,8 +35,8 @@ final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
     func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
         self.link = link
         self.stream = stream
-        // Clear reset-on-close if the peer runs an earlier release. Such a peer would take the option to mean that this sidecar
-        // wants a reset, and would never clear it.
+        // Clear the socket's reset-on-close option if the peer sidecar runs an earlier release. Such a peer would assume that
+        // this sidecar wants a reset, and would never clear the option.
         if !link.finishesStreams { Socket.setResetOnClose(socket, false) }
     }
 
@@ -44,7 +44,8 @@ final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
         guard socket >= 0 else { return }
         counted = counted ?? byteCounts()
         link = nil
-        // Don't reset a finished flow: the other sidecar has sent the FIN, or this sidecar's program has exited.
+        // Don't send a TCP reset if the flow finished normally. In that case the callee's sidecar has sent the FIN, or this
+        // sidecar's program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
         close(socket)
         socket = -1

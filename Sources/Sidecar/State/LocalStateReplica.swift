@@ -50,8 +50,8 @@ final class LocalStateReplica {
         }
         guard driver.core.configuration.consistency == .strong else { return }
         do {
-            // If there are several hosts, only the host with the root key may create the group, so that no
-            // second group appears.
+            // If there are several hosts, only the host with the root key may create the Raft group. This prevents two hosts from
+            // creating separate groups.
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
@@ -141,8 +141,8 @@ final class LocalStateReplica {
         driver.launcher.send(.refused("\(text); restarting from saved data"))
     }
 
-    /// Tells the state process that this replica is leaving. The replica is treated as the leader until the process reports
-    /// otherwise, because other replicas may still need it.
+    /// Tells the state process that this replica is leaving. Other replicas may still need this replica, so `isLeader` stays true
+    /// until the state process reports otherwise.
     func announceDeparture() {
         guard let state else { return }
         isLeader = true

@@ -178,7 +178,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         setAcceptsReplicas(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
-        // Fall back to threads in the sidecar only if the launcher has never acknowledged starting a state process.
+        // If the launcher has never acknowledged starting a state process, run the state store on threads of the sidecar instead.
         guard channel.hasReceived || restarts > 0 else {
             isInSidecar = true
             return startProcess()

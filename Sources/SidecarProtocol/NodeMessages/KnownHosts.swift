@@ -22,7 +22,7 @@ package struct KnownHosts: Sendable {
         known.lastSeen = max(known.lastSeen, seen.lastSeen)
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
-        // Replace the key IDs only if the report includes a version, which marks it as complete.
+        // Replace the key IDs only if `seen` includes a version. A version shows that `seen` describes the host completely.
         if !seen.version.isEmpty {
             known.version = seen.version
             known.keyIDs = seen.keyIDs

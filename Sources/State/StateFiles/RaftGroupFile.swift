@@ -22,7 +22,7 @@ package enum RaftGroupFile {
         /// This replica founds the group with this ID, unless its directory already has a group.
         case founds(UInt64)
         case joins
-        /// No group has been chosen yet, and this host may not found one.
+        /// No Raft group has been chosen yet, and this host isn't allowed to create one.
         case unknown
     }
 
@@ -43,21 +43,21 @@ package enum RaftGroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // Become the founder if there is none, or if the founder's directory was deleted. Any group created in that directory
-            // is gone too.
+            // This replica becomes the founder (the replica that creates the group) if there is no founder, or if the founder's
+            // directory was deleted. Deleting that directory also deleted any group that was created in it.
             guard founder == nobody || !replicaExists(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
     }
 
-    /// Records that the group is on its founder's disk.
+    /// Records that the founding replica has stored the Raft group on its disk.
     package static func markGroupCreated(in parent: String) throws(StateDirectoryError) {
         _ = try updateGroupFile(parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
-    /// Lets the next replica that starts on this host found a group. Returns false if a group exists.
+    /// Allows the next replica that starts on this host to create the Raft group. Returns false if a group exists.
     package static func allowGroupCreation(in parent: String) throws(StateDirectoryError) -> Bool {
         try updateGroupFile(parent) { (group, _) in
             group == nil ? (.unknown, (randomGroupID(), nobody)) : (.joins, nil)

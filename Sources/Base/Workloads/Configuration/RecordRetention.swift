@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   A running instance limits its own records by rotating through four files (`FlowRecordFileAppender`). The records of exited instances are
-//   removed per instance, oldest first, by the next sidecar that writes records (`RecordRetentionPlanner`). Both kinds of removal are noted
-//   in that sidecar's own records, in a line that it signs like any other.
+//   A running instance limits its own records by rotating through four files (`FlowRecordFileAppender`). The next sidecar that
+//   writes records also removes the records of exited instances, one instance at a time, oldest first (`RecordRetentionPlanner`).
+//   A sidecar notes both kinds of removal in its own records, and signs that line like any other.
 
 import Identity
 import Primitives
@@ -114,8 +114,8 @@ package struct RecordRetentionPlanner {
                     && (own != nil || host + series.bytes <= Limits.recordHostBytesMaximum)
             guard isKept else {
                 over.append(series)
-                // Mark the workload's quota as used up, so that an older instance's smaller records aren't retained after these
-                // are removed.
+                // Mark the workload's quota as used up. Otherwise an older instance with smaller records would still fit, and be
+                // retained although this newer instance is removed.
                 if bytes + series.bytes > bound.bytes { used[series.workload] = bound.bytes }
                 continue
             }

@@ -66,7 +66,7 @@ extension StoredImage {
         static let bytes: UInt64 = 15
         static let arrived: UInt64 = 16
         static let hasOneOwner: UInt64 = 17
-        /// Earlier releases ignore even keys from 64 on.
+        /// Earlier releases ignore field keys that are even numbers and at least 64.
         static let index: UInt64 = 64
         static let platforms: UInt64 = 66
     }

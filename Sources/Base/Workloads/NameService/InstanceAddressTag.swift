@@ -32,7 +32,8 @@ package struct InstanceAddressTag: Hashable, Comparable, Sendable {
 /// its peers.
 package struct InstanceAddressInfo: Hashable, Sendable {
     package var tag: InstanceAddressTag
-    /// The first labels of the DNS names that resolve to a list of the workload's instances, or `anyName` for all names.
+    /// The DNS names that resolve to a list of the workload's instances, each given by its first label. The entry `anyName`
+    /// matches all names.
     package var listNames: [String]
 
     package static let anyName = "*"

@@ -18,9 +18,10 @@ package enum IngressRoute: CaseIterable, Sendable {
     /// A loopback port of `mesh forward`, whose clients count as the local user.
     case forwardedPort
 
-    /// Classifies a connection that a sidecar opens.
+    /// Classifies an outbound connection of a sidecar.
     ///
-    /// - Parameter line: the published port at which the connection arrived; nil if the program opened it.
+    /// - Parameter line: the published port at which the client's connection arrived; nil if the workload's program opened the
+    ///   connection.
     package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: PortPublication?)
     {
         if line.map(configuration.hasOnlyLocalClients) ?? configuration.isBeside {
@@ -30,8 +31,8 @@ package enum IngressRoute: CaseIterable, Sendable {
         }
     }
 
-    /// Classifies a connection that a sidecar receives. Sidecars of earlier releases don't mark every outside client, but all
-    /// clients of mesh's own ingress workloads are outside clients.
+    /// Classifies an inbound connection of a sidecar. A call from one of mesh's own ingress workloads counts as an outside client
+    /// regardless of `isMarkedOutside`, because sidecars of earlier releases don't mark every outside client.
     package init(from caller: WorkloadName, to callee: WorkloadName, isMarkedOutside: Bool) {
         switch caller {
         case .outsideClients: self = .ownPort
@@ -56,7 +57,7 @@ extension WorkloadConfiguration {
         isBeside || line.isForwarded && line.address?.isLoopback == true
     }
 
-    /// The callees' ports to which this workload forwards outside clients under its own name.
+    /// The ports of other workloads to which this workload forwards outside clients. The callee sees this workload as the caller.
     package var forwardedPorts: [(callee: WorkloadName, port: ServicePort)] {
         publish.compactMap { line in
             guard let callee = line.callee, IngressRoute(of: self, to: callee, by: line) == .forwarder else {

@@ -58,7 +58,8 @@ extension WorkloadConfiguration {
         workload.isSystemWorkload && command.starts(with: PortForwardingTarget.command)
     }
 
-    /// A port relay's config converted to a launch without a program. Any other config is unchanged.
+    /// For a port relay (the workload that opens published ports in earlier releases), the equivalent config that forwards the
+    /// ports without a program. For any other workload, this config unchanged.
     package var withoutRelayProgram: WorkloadConfiguration {
         guard isPortRelay else { return self }
         var direct = self

@@ -49,7 +49,8 @@ extension SidecarCore {
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
     private mutating func recordRefusedMulticast(_ dial: RefusedConnection) {
-        // Match IPv6 datagrams to a discovery group by port alone, because programs repeat their IPv4 discovery messages over IPv6.
+        // Programs repeat their IPv4 discovery messages over IPv6. So for an IPv6 datagram, find the multicast discovery group by
+        // the port alone.
         let group = MulticastDiscoveryGroup.allCases.first {
             dial.destination.address.isV6
                 ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination

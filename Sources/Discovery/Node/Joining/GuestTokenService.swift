@@ -1,11 +1,12 @@
-// A host's part in admitting the guests of every manager.
+// Lets this host admit guests (containers that join the domain with a token), whichever manager created the token.
 //
 // Theory of operation
 //
 //   guest ──signed request──▶ any host ──▶ its own issuer, if the host is a manager
 //                                      └─▶ otherwise all neighbours that are managers; the first certificate is used
 //
-//   The host adds the token's trust bundle and the later statements, from which the guest verifies the signer.
+//   The host replies with the certificate, the token's trust bundle, and the signed statements made since that bundle. The guest
+//   uses the bundle and the statements to verify the certificate's signer.
 
 import Identity
 import Logging
@@ -22,7 +23,8 @@ final class GuestTokenService {
         let reply: (HostAdminReply?) -> Void
     }
 
-    /// The secrets of the guests' join sessions, keyed by the opaque ID that identifies each in a first handshake message.
+    /// The secrets for guests' join sessions. Each key is the opaque ID by which a guest's first handshake message identifies the
+    /// secret.
     private(set) var sessionSecrets: [TrustDomainID: InvitationSecret] = [:]
     private unowned let node: Neighbours
     private let file: String
@@ -31,7 +33,8 @@ final class GuestTokenService {
     private var saveRetry: Scheduled<Void>?
     private var questions: [UInt64: PendingCertification] = [:]
     private var lastQuestion: UInt64 = 0
-    /// The time from which the node is assumed to have the domain's current policy, or stops waiting for it.
+    /// The time at which the node stops waiting for the domain's current policy. From then on, the node's policy is assumed to be
+    /// current.
     private var caughtUpAt: MonotonicTime = .current() + .seconds(10)
 
     private static let questionsMaximum: Int = 1_024
@@ -43,7 +46,8 @@ final class GuestTokenService {
 
     // MARK: Tokens
 
-    /// Loads the saved tokens, and shares any of this manager's tokens that a build of commit `fbf1f80b` created.
+    /// Loads the saved guest tokens. Also shares with the other hosts any tokens that this manager created with an old build
+    /// (commit `fbf1f80b`).
     func start(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
         guard let domain = node.delegate.bundle?.id, store?.domain != domain else { return }
         do {
@@ -119,7 +123,7 @@ final class GuestTokenService {
 
     func offerTokens(to neighbour: TopicTable.Neighbour) {
         guard let store, !store.records.isEmpty, let roster = node.delegate.bundle?.roster else { return }
-        // Cancelled tokens are offered too, so that every host that signs a policy keeps their revocations.
+        // Offer cancelled tokens too, so that every host that signs a policy keeps those tokens' revocations in the policy.
         let now: WallTime = .current()
         let current: [SharedGuestToken] = store.records.filter {
             $0.state(in: roster, isRevoked: { _ in false }, at: now) == .active
@@ -187,8 +191,8 @@ final class GuestTokenService {
         }
     }
 
-    /// Returns the token for a join session. A verified record is preferred, because a removed manager may have signed a second
-    /// record with the same public key.
+    /// Returns the guest token for a join session. Prefers a token that `bundle` verifies, because a removed manager may have
+    /// signed a second token with the same public key.
     private func token(forSession session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
         let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
         return found.first { $0.isVerified(by: bundle) } ?? found.first

@@ -45,7 +45,8 @@ extension Neighbours {
         }
     }
 
-    /// Lets a host that was offline during its removal fetch the signed statements and the policy. The host doesn't become a neighbour.
+    /// Tells a host that was removed while offline about its removal, by letting it fetch the managers' signed statements and the
+    /// policy. The host doesn't become a neighbour.
     func sendRemovalNotice(to link: NeighbourLink) {
         guard let bundle = delegate.bundle,
             !bundle.roster.isActiveManagerRemoved(byStatements: link.session.offeredStatements)
@@ -99,16 +100,18 @@ extension Neighbours {
 
     // MARK: Renewing issuers
 
-    /// Requests any due certificates for this host's issuer, operator key and policy key, and offers this host's root to the managers.
+    /// Requests the certificates that are due for this host's issuer, operator key and policy key. Also offers this host's root
+    /// key to the managers, in order to become a manager.
     ///
-    /// - Parameter neighbour: the neighbour to ask, or nil to ask all of them.
+    /// - Parameter neighbour: the neighbour to ask, or nil to ask all neighbours.
     func renewCertificates(via neighbour: TopicTable.Neighbour? = nil) {
         // A guest requests nothing here, because its launcher renews the issuer certificate with the guest token.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
             askIssuer(order) { reply in
                 if order == .operating { self.presence.announceIfKeysChanged() }
-                // If there is no request, reload the trust files, because a manager may have signed the certificate itself.
+                // If the issuer returns no request to forward, reload the trust files: on a manager, the issuer may have signed
+                // the certificate itself.
                 guard case .request(let request)? = reply else { return self.delegate.reloadTrustBundle() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
                     self.send(.renewal(request: request), to: neighbour)

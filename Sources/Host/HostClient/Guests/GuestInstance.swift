@@ -18,7 +18,7 @@ package struct GuestInstance {
     }
 
     package static func all(in paths: MeshPaths) -> [GuestInstance] {
-        // Commands in a domain without guest tokens don't query the node.
+        // Skip the query to the node if the domain has no guest tokens.
         guard FileStatus(paths.sharedGuestTokensFile) != nil else { return [] }
         return knownGuests(paths).flatMap { guest in
             guest.instances.map { GuestInstance(workload: $0.workload, id: $0.id, guest: guest) }

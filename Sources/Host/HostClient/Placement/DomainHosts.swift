@@ -17,22 +17,23 @@ package struct DomainHosts {
 
     package let runner: RunnerClient
     package let scope: OrderScope
-    /// This host's operator key; nil if it has none. Local orders need no key.
+    /// The key with which this host signs deployment orders for the domain; nil if it has none. Deployments on this host alone
+    /// need no key.
     package let key: OperatorKey?
-    /// Whether this command made the host begin to take part in the domain.
+    /// Whether the current command made this host join the domain's scheduling.
     private var hasJustBegun = false
 
-    /// Creates a view of only this host and its local orders.
+    /// Creates a view of only this host and the workloads that are deployed on it locally.
     package init(own runner: RunnerClient) {
         self.runner = runner
         scope = .host
         key = nil
     }
 
-    /// Creates a view of the domain. Fails if this host doesn't take part in one.
+    /// Creates a view of the domain. Returns nil if this host doesn't take part in a domain's scheduling.
     ///
     /// - Parameters:
-    ///   - begins: whether a host that could take part should start doing so.
+    ///   - begins: whether this host should join the domain's scheduling now, if it is eligible.
     ///   - hasPendingInvites: whether other hosts were just invited.
     package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
@@ -55,7 +56,8 @@ package struct DomainHosts {
         return canJoinDeployments(running: files.issuer?.contents.names ?? [])
     }
 
-    /// Returns whether a host that may run `names` takes part in deployments. A host that may run only mesh's own workloads doesn't.
+    /// Returns whether a host that may run the workloads `names` is eligible for the domain's deployments. A host that may run
+    /// only mesh's own workloads isn't eligible.
     static func canJoinDeployments(running names: [IdentityPattern]) -> Bool {
         names.contains(.meshOwn) && names.count > 1
     }
@@ -90,7 +92,7 @@ package struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
-    /// Returns the workloads that still run under an order from a removed host.
+    /// Returns the workloads that are still running although the host that deployed them has been removed.
     package func orphanedWorkloads() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try allHosts().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }
@@ -98,11 +100,12 @@ package struct DomainHosts {
                     \.workload))
     }
 
-    /// Creates an order for `subject`, with its timestamp and origin.
+    /// Creates a deployment order for `subject`, and fills in when and on which host it was issued.
     func makeOrder(_ subject: PlacementOrder.Subject) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
-        // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
+        // Whatever the hosts' clocks say, the new deployment order's timestamp must be later than that of the previous order, and
+        // than that order's `fallbackTime`.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         if scope == .domain {
             order.origin = ImageServerWorkload.localHostName(runner.paths).map {
@@ -134,8 +137,8 @@ package struct DomainHosts {
         return found.count == 1 ? found.first : nil
     }
 
-    /// Waits until the runner knows at least one host's status, and throws after 30 s. If this host has just begun to take part
-    /// in the domain, also waits briefly for the other hosts.
+    /// Waits until the runner knows at least one host's status, and throws after 30 s. If this host has just joined the domain's
+    /// scheduling, also waits briefly for the other hosts' statuses.
     package func waitUntilSynced() throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !allHosts().isEmpty
@@ -160,7 +163,7 @@ package struct DomainHosts {
     static let beginningMilliseconds = 30_000
 
     /// Waits up to 3 s for the other hosts' statuses, so that the first workloads don't all go to the hosts that report first.
-    /// The wait is limited because hosts that take no part never report.
+    /// The wait is limited because a host that doesn't take part in scheduling never reports a status.
     private func waitForOtherHostStatuses() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)

@@ -1,10 +1,11 @@
-// Filters an untrusted tar stream, and passes it on only as far as it contains the requested file or tree. Does no I/O.
+// Filters an untrusted tar stream. The stream is passed on only for as long as its entries belong to the requested file or tree.
+// Does no I/O.
 //
 // Theory of operation
 //
-//   Each header is parsed and rewritten in GNU format, so the next reader sees exactly the names that were checked here.
-//   An entry's parent must be a directory of the same stream, and no name may change its file type. So no entry is ever
-//   written through a link.
+//   Each header is parsed and rewritten in GNU format, so the next reader sees exactly the names that were checked here. An
+//   entry's parent must be a directory from the same stream, and a name may not reappear with a different file type. So no entry
+//   is ever written through a link.
 
 import Workloads
 

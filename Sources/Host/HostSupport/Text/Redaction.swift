@@ -110,7 +110,7 @@ package enum Redaction {
         " --user ",
     ]
 
-    /// Every match of `shape` contains one of these keywords, when lowercased.
+    /// Keywords for the regex `shape`: any text that the regex matches contains one of these keywords once it is lowercased.
     private static let shapes = [
         "akia", "asia", "ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_", "glpat-", "xox", "eyj", "aiza",
         "sk-", "sk_", "rk-", "rk_", "npm_",

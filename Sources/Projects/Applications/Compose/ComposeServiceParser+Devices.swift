@@ -15,7 +15,7 @@ extension ComposeServiceParser {
             let device = try item.withSourceLocation { () throws(ConfigurationError) in
                 try HostDevice(parsing: text)
             }
-            // Mount a device path as a volume, so that hosts of earlier releases can run the service too.
+            // Turn a device that is given by its path into a volume mount, so that hosts of earlier releases can run the service too.
             guard case .path(let path, let target, let permissions) = device, !(path + target).contains(":")
             else {
                 addDevice(device)

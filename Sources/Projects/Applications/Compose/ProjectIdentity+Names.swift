@@ -20,8 +20,8 @@ extension ComposeProjectIdentity {
     /// The non-ASCII letters of the written name, which docker compose drops.
     package var nonASCIILetters: String { writtenName.lowercased().filter { $0.isLetter && !$0.isASCII } }
 
-    /// Returns the normalized name, or the written name if it has no Latin letter or digit. docker compose rejects such names,
-    /// whereas mesh distinguishes them by their spelling.
+    /// Returns the normalized project name. A name without any Latin letter or digit is returned as written: docker compose
+    /// rejects such names, but mesh tells them apart by their spelling.
     package static func effectiveName(forWrittenName writtenName: String) -> String {
         let name: String = normalized(writtenName)
         return name.isEmpty ? writtenName : name

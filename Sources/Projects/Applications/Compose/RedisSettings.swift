@@ -1,7 +1,7 @@
 // The names of the settings that a service passes to Redis, Valkey, KeyDB or Dragonfly. Their values are never stored.
 
 struct RedisSettings {
-    /// The settings that restrict client access, and the config files that might restrict it but can't be read.
+    /// The names of the settings that restrict client access. Also lists unreadable config files, which might contain such settings.
     private(set) var access: [String] = []
     private(set) var others: [String] = []
 

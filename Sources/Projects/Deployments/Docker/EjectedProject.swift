@@ -39,8 +39,8 @@ package struct EjectedVolume {
 package struct EjectedProject {
     package let name: String
     package private(set) var volumes: [EjectedVolume] = []
-    /// The bind mounts whose data isn't at the path that docker will mount. `move` is the volume group that must first be moved
-    /// here from another host.
+    /// The bind mounts whose data isn't at the path that docker will mount. If the data is on another host, `move` is the volume
+    /// group that must first be moved to this host.
     package private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
     package private(set) var images: [DockerImageExport] = []
     /// Whether at least one workload in `services` is running rather than paused.
@@ -176,8 +176,9 @@ package struct EjectedProject {
         } ?? []
     }
 
-    /// Adds the bind mounts whose host directory is outdated. After `mesh down` no deployment order records where their data is,
-    /// so the directory's marker is read instead.
+    /// Adds the bind mounts whose directory on this host is outdated, because the data has moved and changed elsewhere. After
+    /// `mesh down` no deployment order records where the data is, so the directory's marker (an extended attribute) is read
+    /// instead.
     private mutating func addOutdatedBindMounts(of service: ComposeWorkload) throws {
         guard let view = try domain?.volumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
@@ -299,7 +300,8 @@ package struct EjectedProject {
             return image
         }
         guard images[index].digest != image.digest, image.digest != nil else { return image }
-        // Prefer the most recently stored image, because an older program may be unable to read the files of a newer program.
+        // Of two images with the same name, prefer the most recently stored one. An older version of a program may be unable to
+        // read the files that a newer version wrote.
         func storedTime(_ image: DockerImageExport) -> UInt64 {
             image.digest.flatMap { ImageStore(paths: paths).image(name, digest: $0)?.arrived } ?? 0
         }

@@ -39,8 +39,8 @@ struct PlannerFactGatherer {
     func facts(for intent: Intent) throws -> DomainFacts {
         let trust: TrustFiles? = try TrustFiles(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
-        // Only an invited host is limited to the workload names that its issuer permits. A host with the root key may deploy
-        // anything, and only invited hosts know of other hosts' workloads.
+        // Only a host that joined by invitation is limited to the workload names that its issuer certificate permits. A host with
+        // the root key may deploy anything. Only invited hosts know of other hosts' workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try waitForDomainOrders(for: intent, isInvited: invited != nil)
@@ -51,8 +51,8 @@ struct PlannerFactGatherer {
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
-        // If this host has yet to join the domain's scheduling, defer the check of its permitted names until it knows the
-        // domain's workloads.
+        // If this host has yet to join the domain's scheduling, don't check yet which workload names it may run. That check waits
+        // until the host knows the domain's workloads.
         facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =
@@ -61,8 +61,8 @@ struct PlannerFactGatherer {
         return facts
     }
 
-    /// Waits until the runner has received the domain's deployment orders, which it lacks just after starting. Commands that
-    /// affect only this host's own orders don't wait.
+    /// Waits until the runner has received the domain's deployment orders; a runner that has just started doesn't have them yet.
+    /// Doesn't wait if the command affects only workloads that are deployed locally on this host.
     private func waitForDomainOrders(for intent: Intent, isInvited: Bool) throws {
         guard let domain else { return }
         switch intent {
@@ -128,7 +128,8 @@ struct PlannerFactGatherer {
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
         case .file(let path, let confinement):
-            // Skip the confinement for a received file that isn't installed yet, because it can't escape a bind mount of this host.
+            // Don't apply `confinement` to a file that was received but isn't installed yet, because such a file can't escape a
+            // bind mount of this host.
             let place: String = readablePath(for: path)
             let file: EmbeddedFile? = EmbeddedFile(
                 at: place, confinement: place == path ? confinement : nil, paths)
@@ -174,7 +175,7 @@ struct PlannerFactGatherer {
                     && FileStatus(parent)?.isDirectory == true
                     && access(parent, W_OK | X_OK) == 0)
         }
-        // Don't treat an unreadable directory as empty, because it may hold files of a container image's user.
+        // Don't treat an unreadable directory as empty, because it may hold files that belong to the user that a container runs as.
         let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
         return status.isDirectory && !isClosed && FileBytes.entryNames(inDirectory: path).isEmpty
             ? .emptyDirectory : .filled

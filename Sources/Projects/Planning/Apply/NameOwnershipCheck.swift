@@ -1,7 +1,8 @@
-// Ensures that a workload name has one owner: a host without operator rights can't start a workload that its domain runs.
+// Ensures that a workload name has one owner: a host without operator rights can't start a workload that the host's domain
+// already runs.
 //
-// If any name in a command's files belongs to the domain, nothing is started or changed. While the domain is unreachable, this
-// host's last known state of it is used, and workloads that must never run twice aren't started at all.
+// If the domain owns any workload name in a command's files, nothing is started or changed. While the domain is unreachable, the
+// check uses the domain's last known state, and workloads that must never run twice aren't started at all.
 
 import AgentLogic
 import Identity
@@ -41,7 +42,8 @@ struct NameOwnershipCheck {
             names.contains($0.workload)
         }
         guard taken.isEmpty else { throw nameInUseRefusal(for: taken, domain.view.hosts) }
-        // Ignore workloads that already have a deployment order on this host, because this command doesn't start them.
+        // Look for a workload that must never run twice. Ignore those already deployed on this host, because this command doesn't
+        // start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
             !draft.boolAnswer(.knowsDomain)
         else { return }

@@ -1,11 +1,12 @@
-// Adds to a domain's deployment orders the references to the archives of a project's read-only directories.
+// Archives a project's read-only directories, and adds references to the archives to the domain's deployment orders.
 
 import Identity
 import Orders
 import Workloads
 
 struct ProjectDirectoryArchiver {
-    /// The archives that are new to a workload, by digest, each with the workloads whose current deployment orders don't refer to it.
+    /// Maps an archive's digest to the workloads for which the archive is new, because their current deployment orders don't
+    /// refer to it.
     private(set) var new: [String: [WorkloadName]] = [:]
     private var stored: Set<String> = []
     private let draft: PlanDraft
@@ -33,7 +34,8 @@ struct ProjectDirectoryArchiver {
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ArchivedProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchive? = draft.archive(of: path)
-        // Keep the previously applied files if this checkout lacks them, because a second checkout may simply be incomplete.
+        // If the directory is missing or empty in this checkout of the project, keep the previously applied files, because a
+        // second checkout may simply be incomplete.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
             if former != nil {
                 draft.plan.notes.append(
@@ -44,7 +46,8 @@ struct ProjectDirectoryArchiver {
         }
         let digest: String = archive.digest
         if stored.insert(digest).inserted { draft.add(.storeDirectory(path, digest: digest)) }
-        // Keep the existing reference if another checkout has identical files, unless the original checkout has moved.
+        // If the files are identical to those applied from another checkout, keep the reference to that checkout, unless that
+        // checkout has moved.
         if let former, former.digest == digest, former.host != here || draft.exists(former.path) {
             return former
         }

@@ -14,14 +14,15 @@ struct Rollout {
         @Boxed private(set) var spec: WorkloadSpec
         let turn: UInt64
         let change: SpecChange
-        /// Whether the current deployment order is equivalent, and its program should already be running.
+        /// Whether the workload is already deployed with an equivalent spec, and its program should already be running.
         var isSame: Bool = false
         var needsOrder: Bool = true
         /// The previous deployment order, if it works and can be restored should the new version fail.
         var fallback: PlacementOrder.Subject?
-        /// Whether a bind mount's data is known to be on the workload's home host, so that no other host can be chosen instead.
+        /// Whether the workload's home host already holds the data of a bind mount. If so, no other host can be chosen as the home.
         var hasOrigin: Bool = false
-        /// The StatefulSet whose other members have to run while this one restarts.
+        /// The Kubernetes StatefulSet that this workload belongs to, if the set's other members must keep running while this
+        /// workload restarts.
         var set: String?
         /// Whether the workload is created without being started, or stays stopped.
         var isStopped: Bool = false
@@ -44,8 +45,8 @@ struct Rollout {
     private let options: ApplyOptions
     private var steps: [Step] = []
     private var groupKeys: [WorkloadName: String] = [:]
-    /// The timestamp for new claims on ports and site names. To tolerate clock skew, it is later than every claim that this host
-    /// knows of.
+    /// The timestamp with which workloads claim new ports and site names. To tolerate clock skew, the timestamp is later than
+    /// that of every claim that this host knows of.
     private let claimTime: UInt64
     private var facts: DomainFacts { draft.facts }
 
@@ -61,8 +62,9 @@ struct Rollout {
 
     func specs(in scope: OrderScope) -> [WorkloadSpec] { steps.filter { $0.scope == scope }.map(\.spec) }
 
-    /// The changed dependencies that unchanged services must wait for. docker compose also waits for the dependencies of a
-    /// service that keeps running, and fails if one of them is a job that fails.
+    /// The dependencies that have changed and must be waited for, although the services that depend on them are unchanged. This
+    /// matches docker compose, which waits for a running service's dependencies too, and fails if one of them is a job that
+    /// fails.
     var dependenciesOfUnchanged: [StartDependency] {
         guard options.lifecycle.followsCompose, options.starts else { return [] }
         let changed = Set(steps.filter { !$0.isSame }.map(\.name))
@@ -74,8 +76,8 @@ struct Rollout {
 
     // MARK: Steps
 
-    /// Computes each workload's volume group key. The key depends on the home hosts of the whole project, so this function first
-    /// chooses those hosts on copies of the specs.
+    /// Computes the key that identifies each workload's volume group. The key depends on the home hosts of the whole project, so
+    /// this function first makes a trial choice of home hosts, on copies of the specs.
     mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomeAssignments) {
         var (specs, trial): ([WorkloadSpec], VolumeHomeAssignments) = (applied, homes)
         for index in specs.indices
@@ -106,8 +108,8 @@ struct Rollout {
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
         try draft.requireEnforceableHTTPRules(of: spec, plannedSpecs: specs(in: scope), in: scope)
-        // Force a new version with a new salt if the `init` setting or the addresses changed, because neither affects the version
-        // by itself.
+        // A change of the `init` setting or of the instance addresses doesn't change the spec's version by itself. In that case,
+        // add a new salt to the spec to force a new version.
         let needsSalt: Bool =
             old.map {
                 $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasDifferentInstanceAddresses(from: $0)
@@ -117,8 +119,8 @@ struct Rollout {
 
         var step: Step = self.makeStep(to: spec, change, currentOrder: current, in: scope)
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
-        // Restart only running StatefulSet members one at a time. A member that is down needn't wait, and the others may need it
-        // to become ready.
+        // StatefulSet members restart one at a time, but only those that are running. A member that is down needn't wait, and the
+        // other members may be unable to become ready without it.
         if step.fallback != nil { step.set = applied.compose?.parallelSet }
         steps.append(step)
     }
@@ -155,12 +157,12 @@ struct Rollout {
         let hasEnded: Bool = goesOn && hasEndedInstance(of: spec, in: scope)
         let follows: Bool =
             goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: isReplaced) == true
-        // Restarting a stopped job needs a new run number (`turn`). The domain remembers a job's run across a stop, because
-        // moving the job's data also stops it.
+        // To run a stopped job again, increase its run number (`turn`). The domain remembers a job's run even after a stop,
+        // because a job is also stopped when its data moves.
         let repeatsRun: Bool =
             scope == .domain && isStopped && old?.restart != .always && old?.schedule.isSet == false
-        // In host scope, repeating the deployment order restarts exited instances. Other hosts need a new run number (`turn`),
-        // and so do dependents that must wait for the new run.
+        // On a standalone host, reissuing the deployment order is enough to restart exited instances. In a domain, the run number
+        // (`turn`) must increase. The number must also increase if dependent services have to wait for the new run.
         let needsTurn: Bool =
             scope == .domain || options.lifecycle.followsCompose && spec.placement.count == .number(1)
         if options.starts, repeatsRun || follows || hasEnded && needsTurn { turn += 1 }
@@ -188,8 +190,8 @@ struct Rollout {
         guard case .restart(let keys) = step.change else {
             return step.change == .new && options.recreated.contains(name)
         }
-        // A change of only the instance addresses isn't a replacement, because docker replaces no container when a service only
-        // gets more replicas.
+        // If only the instance addresses have changed, the workload doesn't count as replaced. This matches docker, which
+        // replaces no container when a service only gets more replicas.
         return keys.count > 1
             || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasDifferentInstanceAddresses) != true
     }
@@ -235,8 +237,8 @@ struct Rollout {
         }
     }
 
-    /// Returns whether a service started by an earlier release keeps its init process. The service keeps it unless it fails to
-    /// start, as one with s6-overlay does.
+    /// Returns whether a service that an earlier release started should keep running under an init process. The service keeps its
+    /// init process unless it fails to start that way, as a service that uses s6-overlay does.
     private func keepsInitProcess(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
         guard let former, former.hasInit == nil, former.configurationWithoutPeers?.images.isEmpty != true
         else {
@@ -247,8 +249,8 @@ struct Rollout {
             ?? draft.boolAnswer(.lasts(former.workload, scope))
     }
 
-    /// Returns whether the workload has an exited instance to start again. A standalone host reruns a job at each apply, as
-    /// docker compose does, whereas a domain runs it once per change.
+    /// Returns whether the workload has an exited instance that should be started again. A standalone host reruns a job at each
+    /// apply, as docker compose does. A domain reruns a job only once per change.
     private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
         return facts[scope]?.hasExitedInstance(
@@ -261,8 +263,8 @@ struct Rollout {
         guard let old = current?.spec else { return true }
         let spec: WorkloadSpec = step.spec
         guard step.scope == .domain else {
-            // Also reissue an unchanged deployment order if the workload isn't fully up or was rolled back automatically. A new
-            // order ends the restart backoff and clears the rollback report.
+            // Also reissue an unchanged deployment order if the workload isn't fully up, or was rolled back automatically.
+            // Reissuing ends the restart backoff and clears the report of the rollback.
             let placer: HostPlacer = facts.own.placer
             return old != spec || placer.rolloutProgress(of: step.name, in: .host).state != .done
                 || placer.setbacks.contains { $0.setback.workload == step.name }
@@ -282,19 +284,21 @@ struct Rollout {
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
 
-    /// Returns the order to restore if the new version fails, or nil if the previous spec isn't serving or can't be restored. A
-    /// scheduled job has no fallback, because its previous version would run again and count as completed. Neither has a spec
-    /// with `frozenVolumes`, because an earlier release would overwrite the data with the embedded files.
+    /// Returns the deployment to restore if the new version fails, or nil if the previous spec isn't serving or can't be
+    /// restored. Also returns nil in two more cases:
+    /// - A scheduled job: its previous version would run again and count as completed.
+    /// - A previous spec with `frozenVolumes`: an earlier release would overwrite the volumes' data with the files embedded in
+    ///   that spec.
     private func fallbackOrder(for step: Step, previousSpec former: WorkloadSpec) -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,
             let running = facts[step.scope]?.placer.rolloutProgress(of: step.name, in: step.scope).running,
             running.contains(where: { $0.claim.standing == .ready }),
-            // The previous version can't be a fallback if it can no longer reach its data.
+            // Don't roll back to the previous version if that version can no longer reach its data.
             var old = try? RollbackPlanner(draft, step.scope).rollbackSpecs([(former, step.spec)]).first
         else { return nil }
-        // Pin the old image's digest in the fallback, because the image name now refers to the new image. Domain orders always
-        // pin their images.
+        // Pin the old image's digest in the rollback spec, because the image name now refers to the new image. Only local
+        // deployments need this: deployments to the domain always pin their images.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let isStored: Bool = old.imageNames.allSatisfy { name in
                 old.images[name].map { draft.boolAnswer(.hasImage(name, digest: $0)) } == true
@@ -309,10 +313,12 @@ struct Rollout {
     // MARK: Operations
 
     func addOperations() {
-        // Don't wait for the port relay of a workload that uses the gateway, because that relay runs only on hosts of earlier releases.
+        // If a workload publishes its ports through the gateway, don't wait for its port relay (the older way to publish ports).
+        // That relay runs only on hosts of earlier releases.
         let idle = Set(steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay))
         let movable = Set(steps.filter { $0.change == .new && !$0.hasOrigin }.map(\.name))
-        // Handle port relays last, because a relay can start only after its workload has released the port.
+        // Handle port relays (workloads that publish another workload's ports) last. A relay can start only after the other
+        // workload has released the port.
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             for scope in OrderScope.allCases {
                 let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
@@ -375,14 +381,14 @@ struct Rollout {
             step.fallback = rollout.fallbackOrder(for: step, previousSpec: old)
             rollout.steps.append(step)
         }
-        // Don't retry after a conflict, because the specs were derived from the old deployment orders and would undo the other
-        // command's change.
+        // Don't retry after a conflict with another command. These specs were derived from the old deployment orders, so a retry
+        // would undo that command's change.
         draft.plan.mayRepeat = false
         rollout.addOperations()
     }
 
-    /// Chooses a new home host for a workload's volume group if the current one rejects it. A workload that must never run twice
-    /// is offered to only one host.
+    /// Chooses a new home host for a workload's volume group if the current home host refuses to run the workload. A workload
+    /// that must never run twice is offered to only one host.
     static func planHomeHostChange(
         _ name: WorkloadName, movable: Set<WorkloadName>, refusingHosts refused: Set<String>,
         _ draft: PlanDraft
@@ -405,8 +411,8 @@ struct Rollout {
             else { return nil }
             return refused.contains(next) ? nil : next
         }
-        // If the whole group can't move, because the rest of the project already has data on its home host, move only the
-        // rejected part.
+        // Try the whole volume group first. The group can't move if the rest of the project already has data on the home host. In
+        // that case, move only the part that the host refused.
         let groups: [VolumeGroup] =
             VolumeGroup.groups(of: members) + VolumeGroup.volumeSharingSubgroups(of: members)
         guard

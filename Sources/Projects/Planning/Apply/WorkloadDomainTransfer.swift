@@ -1,8 +1,9 @@
 // Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
 // other hosts later.
 //
-// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its launch version. The runner uses
-// that version to match the running instances to the new order. This host becomes the home of workloads with volumes.
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its `launchVersion`. By that version,
+// the runner recognizes that the running instances belong to the new deployment order. This host becomes the home host of the
+// workloads that have volumes.
 
 import AgentLogic
 import Applications
@@ -47,15 +48,15 @@ struct WorkloadDomainTransfer {
         var planned: [PlannedOrder] = []
         for order in orders {
             for var part in try domainOrders(order.subject) {
-                // Transfer the previous deployment order too, so that `mesh rollback` keeps working.
+                // Also transfer the workload's previous deployment, so that `mesh rollback` keeps working.
                 if draft.facts.own.orders[part.name] != nil,
                     let former = draft.formerOrder(of: part.name, in: .host),
                     let subject = try domainOrders(former.subject).first?.subject
                 {
                     part.former = .earlier(subject, issuedAt: former.issuedAt)
                 }
-                // Remove duplicates, because a workload that already has a port relay would produce a second deployment order for
-                // that relay.
+                // Drop any earlier entry for the same workload. If a workload already has a port relay, that relay would
+                // otherwise get two deployment orders.
                 planned.removeAll { $0.name == part.name }
                 planned.append(part)
             }
@@ -94,7 +95,7 @@ struct WorkloadDomainTransfer {
                 fix: "remove the workload with mesh rm, and apply it again")
         }
         let workload = AppliedWorkload(spec: spec, configuration: configuration)
-        // A port relay publishes its ports itself.
+        // Don't split a port relay off one of mesh's own workloads: an existing port relay publishes its ports itself.
         let parts: [AppliedWorkload] =
             IdentityPattern.meshOwn.matches(spec.workload)
             ? [workload]

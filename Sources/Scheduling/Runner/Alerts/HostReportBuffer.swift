@@ -1,4 +1,5 @@
-// Buffers the history and alert messages that pass through the hosts' shared store, between the placer and the runner.
+// Buffers history and alert messages between the placer (scheduler) and the runner. The messages travel between hosts through
+// their shared store.
 
 import Placement
 import Primitives
@@ -14,7 +15,8 @@ struct HostReportBuffer {
     var hasEntered = false
     private var inbox: [(key: String, value: [UInt8])] = []
 
-    /// Encodes a manager's record as a message. Records are published as well as stored, because a store on a full disk rejects writes.
+    /// Encodes a manager's alert record as a message to publish. Alert records are published in addition to being stored, because
+    /// a store on a full disk rejects writes.
     static func encodeManagerRecordMessage(_ record: [UInt8], of host: String) -> [UInt8] {
         CBOR.array([.text(ManagerAlertRecord.keyPrefix + host), .bytes(record)]).encoded()
     }
@@ -35,7 +37,7 @@ struct HostReportBuffer {
     mutating func recordReport(_ report: CBOR?, of host: String) -> Bool {
         guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return false }
         let former: HostAlertReport? = heard[host]
-        // A host may report only its own problems, and not that a host is lost.
+        // Accept only the problems that the sender reports about itself, and drop any report that a host is lost.
         heard[host] = report.flatMap(HostAlertReport.init).map { report in
             HostAlertReport(
                 revision: report.revision,

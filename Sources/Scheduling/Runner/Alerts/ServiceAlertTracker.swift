@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   A problem begins with an unrequested exit or a failed check. It is resolved once all instances have been healthy
-//   for a while: twice as long as the last run, if that run was short or not the first to fail.
-//   A crash loop therefore raises a single alert.
+//   A problem begins with an unrequested exit or a failed health check. The problem is resolved once all instances have stayed
+//   healthy for a while. If the program ran only briefly before it failed, or had failed before, that wait is twice as long as
+//   the program's last run. A crash loop therefore raises a single alert.
 
 import Identity
 import Orders
@@ -70,7 +70,8 @@ struct ServiceAlertTracker {
     ) {
         recordProblem(
             .restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
-        // Extend the required healthy time, because the program's restart backoff grows while its launcher keeps running.
+        // Extend the time for which the workload must stay healthy. The launcher is still running, so the program's restart
+        // backoff keeps growing.
         if let calm = watches[entry.slot.workload]?.calm {
             watches[entry.slot.workload]?.calm = calm + calm / 2
         }

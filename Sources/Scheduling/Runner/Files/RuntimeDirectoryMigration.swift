@@ -1,11 +1,11 @@
-// Links the workloads in the login session's runtime directory into the first runner's runtime directory, so that the workloads
-// of both find each other and share one node.
+// Handles the switch from the login session's runtime directory to the first runner's runtime directory. The session's workloads
+// are linked into the new directory, so that the workloads of both directories find each other and share one node.
 //
 // Theory of operation
 //
-//   The session's node is stopped, and its directory is replaced by a symlink to the next node's directory, so that
-//   the session's sidecars find the new node. Their instances appear in the new directory as symlinks, which are
-//   removed when the instances exit.
+//   The session's node is stopped, and its directory is replaced by a symlink to the next node's directory, so that the session's
+//   sidecars find the new node. The session's instances appear in the new directory as symlinks, which are removed when the
+//   instances exit.
 
 import CLinuxShims
 import Glibc

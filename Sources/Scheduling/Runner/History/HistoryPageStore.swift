@@ -79,7 +79,8 @@ final class HistoryPageStore {
 
     // MARK: Shared store
 
-    /// Prepares for a full read of the shared store. This host's pages count as missing from the store until they are read there.
+    /// Prepares for a full read of the shared store. Each of this host's history pages counts as missing from the store until
+    /// that read finds it.
     func beginStoreSync(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]
@@ -99,7 +100,8 @@ final class HistoryPageStore {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
-            // This host was reinstalled or restored from a copy, so the store has entries that its disk lacks.
+            // The shared store has history entries that the local disk lacks, because this host was reinstalled or restored from
+            // a copy.
             page.decryptOutputs(by: reader)
             if now < absorbsUntil { journal.importEntries(page.entries, fromPage: number) }
             unshared.insert(number)

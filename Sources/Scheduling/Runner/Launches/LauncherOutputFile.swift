@@ -22,8 +22,8 @@ enum LauncherOutputFile {
     /// Returns the last line of output of the program or of its mesh-launch, whichever was written later. The line may explain
     /// why the program exited.
     static func lastOutputLine(of name: WorkloadName, _ files: ManagedInstanceFiles) -> String {
-        // Logs aren't tied to instance numbers, because each instance takes the first free log. So use the newest log that ends
-        // with a line from mesh, which marks an exited instance.
+        // An instance's number doesn't identify its log, because each instance takes the first free log. So use the newest log of
+        // an exited instance. Such a log ends with a line that mesh wrote.
         let directory = files.paths.logDirectory(name)
         let logs = FileBytes.entryNames(inDirectory: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"

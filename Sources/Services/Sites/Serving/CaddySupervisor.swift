@@ -1,8 +1,8 @@
 // Keeps Caddy running as the workload `mesh/sites`, with the config that the sites need.
 //
-// Caddy opens its ports itself instead of through the gateway, which would spread a host's clients over all hosts. It has no
-// egress, and sees only one of mesh's directories, which holds its config and admin socket. If mesh runs as root, Caddy runs as
-// the user `caddy`.
+// Caddy opens its ports itself, because the gateway would spread one host's clients over all hosts. Caddy may not connect to
+// destinations outside the mesh. Of mesh's directories, Caddy sees only the one that holds its config and admin socket. If mesh
+// runs as root, Caddy runs as the user `caddy`.
 
 import AgentLogic
 import Glibc
@@ -24,7 +24,8 @@ struct CaddySupervisor {
     /// The cached config, the digest of its inputs, and the period for which the cache is valid. The period ends when a
     /// certificate of the private authority is due for renewal.
     private var made: (configuration: CaddyConfiguration, source: String, from: Int, until: Int)?
-    /// The launcher process whose Caddy loaded or rejected the cached config, its ports, and the error if it was rejected.
+    /// The result of loading the cached config into Caddy: the PID of Caddy's launcher, Caddy's ports, and the error if Caddy
+    /// rejected the config.
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
     private(set) var controller = SiteController()
@@ -34,8 +35,8 @@ struct CaddySupervisor {
     /// The uptime below which a reload skips the one-second connection drain, so that a new Caddy gets its first certificates promptly.
     private static let youth = MonotonicTime.Duration.seconds(15)
 
-    /// The environment entry that marks a Caddy whose launcher can open and close ports while it runs. An agent of release 0.2.0
-    /// sees the entry as a change and restarts Caddy, which that release's sidecar requires.
+    /// The environment entry that is set if Caddy's launcher can open and close ports while Caddy runs. An agent of release 0.2.0
+    /// treats the entry as a change and restarts Caddy. The sidecar of 0.2.0 needs that restart.
     private static let livePortsMark = "CADDY_PORTS=live"
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -81,7 +82,7 @@ struct CaddySupervisor {
         guard let caddy else { return }
         do {
             let configuration = cachedOrNewConfiguration(plan, store)
-            // Don't restart a Caddy that was started by release 0.2.0 until its set of ports changes.
+            // If release 0.2.0 started the running Caddy, don't restart Caddy until its set of ports changes.
             let staysEarlier: Bool =
                 standing?.environment.contains(CaddySupervisor.livePortsMark) == false && held == ports
             let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)
@@ -161,8 +162,8 @@ struct CaddySupervisor {
         configuration.calls = Set(plan.routes.flatMap { [$0.call, $0.login].compactMap { $0 } }).sorted {
             $0.spelling < $1.spelling
         }
-        // Drop privileges with `setpriv`, because with `user:` the launch itself would run as that user and couldn't reach the
-        // directory.
+        // Drop privileges with `setpriv` instead of the `user:` setting. With `user:`, the launcher itself would run as that
+        // user, and couldn't reach Caddy's directory.
         if let (user, group, setpriv) = CaddySupervisor.unprivilegedAccount {
             configuration.command.insert(
                 contentsOf: [

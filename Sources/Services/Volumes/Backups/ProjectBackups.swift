@@ -44,10 +44,10 @@ package struct ProjectBackups {
         .sorted { ($0.seconds, $0.id) < ($1.seconds, $1.id) }
     }
 
-    /// Returns the backups that a restore would use, each with one of its volumes.
+    /// Returns the backups that a restore would use, each paired with one of the volumes that it contains.
     ///
-    /// A backup id selects the backup of one volume group, and the project's other groups use their backups from the same round.
-    /// The result is empty if the id matches several backups.
+    /// A backup id selects the backup of one volume group. For the project's other groups, the backups made at about the same
+    /// time are selected. The result is empty if the id matches several backups.
     package func selectedBackups(by choice: BackupRules.Choice) -> [(
         volume: String, backup: BackupRules.Backup
     )] {

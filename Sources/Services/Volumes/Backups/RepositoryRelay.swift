@@ -56,8 +56,8 @@ final class RepositoryRelay {
         repository = "rest:http://127.0.0.1:\(boundPort)/\(token)/"
     }
 
-    /// Connects to the backup host and sends `request`. Retries, because that host may not yet know of a new order or of a host's
-    /// removal.
+    /// Connects to the backup host and sends `request`. Retries on failure, because the backup host may not yet know of a new
+    /// deployment or of a host's removal.
     static func openLink(sending request: HostMessage, to host: String, _ paths: MeshPaths, tries: Int = 4)
         throws
         -> HostLink

@@ -1,4 +1,5 @@
-// `mesh volume restore`: replaces volumes with a copy, a backup, an archive or a version that was set aside, and lets their services continue with them.
+// Implements `mesh volume restore`: replaces the data of volumes, and lets their services continue with the restored data. The
+// source is a copy, a backup, an archive, or a version that was set aside (kept under another name).
 
 import AgentLogic
 import HostClient
@@ -19,7 +20,7 @@ package struct VolumeRestoration {
 
     /// The restored volumes. Each `outcome` is a phrase to be printed after the volume's name.
     package private(set) var restored: [(volume: ManagedVolume, outcome: OutcomeText)] = []
-    /// False if a service continues to use data other than the restored backup.
+    /// Whether the restore has taken effect. False if a service continues to use data other than the restored backup.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [ServicePause] = []
@@ -136,12 +137,12 @@ package struct VolumeRestoration {
         {
             !$0.isEmpty
         }
-        // Only an unused backup counts as a failure. An archive may be restored for later use, for example before an apply that
-        // assigns the service to this host.
+        // The restore fails if the service doesn't use a restored backup. An unused archive is no failure: it may be restored for
+        // later use, for example before an apply that assigns the service to this host.
         isInEffect = isInEffect && (isUsed || !isBackup)
     }
 
-    /// Warns about the project's volumes that weren't restored, because a database's records may refer to files in them.
+    /// Warns about the project's volumes that weren't restored, because a restored database may refer to files in those volumes.
     private mutating func warnOfUnrestoredVolumes(in namespace: String, _ paths: MeshPaths) throws {
         let others = Set(
             try VolumeGroup.localAndDomainGroups(paths).filter { $0.namespace == namespace }.flatMap(
@@ -229,8 +230,8 @@ package struct VolumeRestoration {
             try aside.restoreSetAsideVersion(paths)
             return try activateRestoredVolume(volume, isBackup: false, paths)
         }
-        // Reject the version only if another host is known to have it, because a version that was just set aside isn't in any
-        // status yet.
+        // Reject the set-aside version only if another host is known to have it. A version that was set aside just now doesn't
+        // appear in any host's status yet.
         let owners: [String] = try hosts.allHosts().map(\.hostStatus).filter {
             $0.volumes.contains(aside.qualifiedName)
         }
@@ -259,7 +260,8 @@ package struct VolumeRestoration {
                 fix: "specify an archive created by mesh volume backup",
                 exitCode: 64)
         }
-        // Assign new lineage ids, to distinguish a user's explicit restore from an interrupted takeover.
+        // Assign new lineage (version history) ids, so that this explicit restore isn't mistaken for an interrupted takeover
+        // (automatic failover).
         record.lineages = record.lineages.mapValues {
             VolumeLineage(id: .random(in: 0 ... .max), point: $0.point)
         }

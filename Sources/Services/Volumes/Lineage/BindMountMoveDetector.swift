@@ -1,7 +1,8 @@
-// Distinguishes a bind mount whose path now resolves elsewhere from one whose directory was replaced, emptied or not mounted.
+// Detects that a bind mount's path now resolves to a different directory. This differs from a directory that was replaced,
+// emptied or not mounted.
 //
-// A deployment may point the link `current` at a new release, or apply a named project from another directory. As in Docker, the
-// service then gets the directory that the path resolves to. The previous directory is left unchanged.
+// For example, a deployment may point the symlink `current` at a new release, or apply a named project from another directory. As
+// in Docker, the service then gets the directory that the path now resolves to. The previous directory is left unchanged.
 
 import Glibc
 import HostClient

@@ -1,5 +1,5 @@
-// Checks a home host's volumes with `VolumeStartCheck`, which decides whether they hold the expected data, and stores the results in
-// their markers and records.
+// Checks whether the volumes on their home host hold the expected data; `VolumeStartCheck` makes the decision. The results are
+// stored in each volume's marker (an extended attribute of its directory) and in its record.
 
 import AgentLogic
 import Glibc
@@ -69,8 +69,8 @@ package struct VolumeExaminer {
 
     private func examineForStart(isFirst: Bool) -> Bool {
         let heard: [HostStatus]? = isStandaloneHost ? [] : otherHostStatuses()
-        // Without the other hosts' statuses, accept only volumes that have a lineage record, because only those are known to
-        // belong here.
+        // If the other hosts' statuses are unavailable, accept only volumes with a recorded lineage (version history). Only such
+        // volumes are known to belong on this host.
         guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
             return false
         }
@@ -78,26 +78,27 @@ package struct VolumeExaminer {
         var hosts: [HostStatus] = heard ?? []
         let settled: [VolumeLineage] = volumes.compactMap(unconfirmedLineage)
         let holders = Set(settled.flatMap(\.history.keys))
-        // On the first start, query the other hosts directly, because the stored statuses may be as outdated as this host's disk.
+        // On the first start, ask the other hosts directly which volumes they have, because their stored statuses may be as
+        // outdated as this host's disk.
         if isFirst, !isStandaloneHost, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
             let answers: [String: HostStatus] = HostVolumeInventory.inventories(
                 of: hosts, retrying: holders, localHost: own, paths)
-            // Newer statuses may have arrived during that wait.
+            // Read the host statuses again, because newer ones may have arrived during the query above.
             hosts = (otherHostStatuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examineVolumes(hostStatuses: hosts, epoch: epoch, isAboutToStart: true).isEmpty else {
             return false
         }
-        // Refuse to start if the volumes were handed over to another host. Each service has its own order, so this order may be
-        // stale while the rest of the group has moved.
+        // Refuse to start if the volumes were handed over to another host. Each service has its own deployment order, so this
+        // service's order may be stale although the rest of its volume group has moved.
         return isStandaloneHost
             || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.hasMovedToAnotherHome(
                 volumes, after: epoch)
                 != true
     }
 
-    /// Returns the volume's lineage (version history) if other hosts must confirm it. Returns nil if the volume has no lineage,
-    /// was explicitly chosen, or is already in use.
+    /// Returns the volume's lineage (version history) if other hosts must confirm that lineage. Returns nil if the volume has no
+    /// lineage, is already in use, or holds data that was explicitly adopted, restored or accepted.
     private func unconfirmedLineage(of volume: String) -> VolumeLineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
             !HostVolumeInventory.didJustStartOnRestoredVolume(volume, paths), !isInUse(volume)
@@ -115,11 +116,12 @@ package struct VolumeExaminer {
         return new.allSatisfy { view.mayCreate($0, in: epoch) }
     }
 
-    /// Updates the records of volumes that a program is using or has used. Ignores the order's epoch, because the order may name
-    /// another home host by now.
+    /// Updates the records of volumes that a program is using or has used. Ignores the epoch (home host counter) in the
+    /// deployment order, because the deployment may name another home host by now.
     private func recordVolumeUse() {
         for volume in volumes {
-            // If no program is running, skip a volume that was removed (no record), replaced by an explicit choice, or blocked.
+            // If no program is using the volume, skip it in three cases: it was removed (no record), its data was explicitly
+            // replaced, or it is blocked.
             guard
                 isInUse(volume)
                     || records.record(of: volume).map({ $0.chosenOver == nil && $0.hold == nil }) == true
@@ -130,8 +132,8 @@ package struct VolumeExaminer {
 
     // MARK: Checks requested by the volume agent
 
-    /// Verifies before a snapshot that the directories hold the expected data, and raises their recorded epoch to the deployment
-    /// order's.
+    /// Verifies before a snapshot that the volumes' directories hold the expected data. Then raises each volume's recorded epoch
+    /// (home host counter) to the epoch in the deployment order.
     package func verifyBeforeSnapshot(_ group: VolumeGroup) throws {
         let holds = examineVolumes(
             hostStatuses: isStandaloneHost ? [] : otherHostStatuses() ?? [], epoch: epoch,
@@ -168,7 +170,8 @@ package struct VolumeExaminer {
         }
     }
 
-    /// Returns the highest epoch of `volume` in this host's records, the deployment orders and the other hosts' statuses.
+    /// Returns the highest known epoch (home host counter) of `volume`. Searches this host's records, the deployment orders and
+    /// the other hosts' statuses.
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
         let stored: UInt64 = VolumeGroup.highestEpoch(
             of: [volume], [HostVolumeInventory.localInventory(paths)])
@@ -239,8 +242,8 @@ package struct VolumeExaminer {
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
-                // Remove the directory's listing before the program starts, so that the program's writes are never mistaken for
-                // the user's edits.
+                // Delete the saved file listing, which detects the user's edits to the directory, before the program starts. The
+                // program's writes are then never mistaken for such edits.
                 if record.hold == nil, origin != nil, prepares { FileListing.remove(for: volume, paths) }
                 if record.hold == nil {
                     try setUpDirectory(managed, &record, origin: origin, exists: gate.sighting != nil)
@@ -261,7 +264,8 @@ package struct VolumeExaminer {
         }
     }
 
-    /// Returns whether a new directory has appeared for a bind mount that was missing and had no lineage record, as on a restored host.
+    /// Returns whether a bind mount's directory was missing, and a new directory has now appeared in its place. Applies to a
+    /// volume without a recorded lineage (version history), as on a restored host.
     private func isUnexpectedNewDirectory(
         at origin: String, for stored: VolumeLineageRecord, _ gate: VolumeStartCheck
     )
@@ -271,8 +275,8 @@ package struct VolumeExaminer {
             && FileStatus(origin)?.isDirectory == true
     }
 
-    /// Returns whether a bind mount is blocked only because the user deliberately changed its directory, by moving the path or
-    /// with `git checkout`.
+    /// Returns whether a bind mount is blocked only because of a deliberate change: the user moved its path, or replaced its
+    /// directory with `git checkout`.
     private func isDeliberateChange(
         _ record: VolumeLineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeStartCheck,
         isAboutToStart prepares: Bool
@@ -311,7 +315,8 @@ package struct VolumeExaminer {
         return gate
     }
 
-    /// Returns the user's directory to which the volume is to be linked, or nil if the volume uses its own directory.
+    /// Returns the user's directory (the bind mount's source) that the volume should be a symlink to, or nil if the volume uses
+    /// its own directory.
     private func originDirectory(of volume: ManagedVolume, _ stored: VolumeLineageRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
         guard let origin = mount(of: volume)?.origin, isStandaloneHost || origin.host == own,
@@ -332,7 +337,8 @@ package struct VolumeExaminer {
         }
     }
 
-    /// Sets up the directory, link and marker of a volume that has passed the examination.
+    /// Prepares a volume that has passed the check: links it to the user's directory, creates a missing directory, and writes its
+    /// marker (an identifying extended attribute), as needed.
     private func setUpDirectory(
         _ volume: ManagedVolume, _ record: inout VolumeLineageRecord, origin: String?, exists isThere: Bool
     ) throws {
@@ -341,7 +347,7 @@ package struct VolumeExaminer {
             record.location = origin
             BindMountMoveDetector(volume, paths).recordParent(origin)
         }
-        // Create the directory only for a bind mount, because the launcher populates any other new volume from the image.
+        // Create a missing directory only for a bind mount. The launcher populates any other new volume from the image.
         if !isThere, mount(of: volume)?.path != nil {
             try BindMountOriginDirectory.createDirectory(origin ?? volume.directory, paths)
             record.isMade = true

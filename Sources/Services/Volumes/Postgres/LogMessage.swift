@@ -1,10 +1,12 @@
-// The messages that stream PostgreSQL's log to a copy. The copy's host sends a position, and the home host responds with a batch.
+// The messages that stream PostgreSQL's write-ahead log to a copy of its volume on another host. That host sends its position in
+// the log, and the volume's home host responds with a batch of pages.
 
 import Primitives
 
 /// The position of the last log page that a copy has.
 struct PostgresLogPosition: Equatable {
-    /// The server run's `PostgresControlData.identity`, or empty if the copy doesn't show a running server.
+    /// Identifies the run of the PostgreSQL server (`PostgresControlData.identity`). Empty if the copy's files don't show a
+    /// running server.
     var identity: [UInt8] = []
     var page = 0
     /// The time of the copy's snapshot, in milliseconds since 1970.
@@ -34,14 +36,14 @@ struct PostgresLogBatch: Equatable {
         case complete
         /// More pages may remain to be sent.
         case partial
-        /// The log doesn't continue the copy, because a segment was removed or the server was restarted.
+        /// The available log doesn't continue from the copy's position, because a segment was removed or the server was restarted.
         case gap
         /// The log alone can't bring the copy up to date, because no server is running or files outside the cluster have changed.
         case unusable
     }
 
     var outcome: Outcome
-    /// The requested position at which this batch starts.
+    /// The log position at which this batch starts, as the copy's host requested it.
     var start = PostgresLogPosition()
     /// The time at which the batch was read, in milliseconds since 1970.
     var time: UInt64 = 0

@@ -90,8 +90,8 @@ struct SnapshotPostgresCluster {
         return index.entries.first { $0.parent == logDirectory && $0.name == name }
     }
 
-    /// Returns the path of a log segment, adding it to the index if necessary. A new segment gets the owner of `pg_control`, and
-    /// zeroed hashes, which unpacking doesn't read.
+    /// Returns the path of a write-ahead log segment, and adds the segment to the snapshot's index if necessary. A new segment
+    /// gets the same owner as `pg_control`. The new segment's hashes are zeros; unpacking the snapshot doesn't read them.
     mutating func addSegmentIfMissing(_ number: Int) -> String {
         let name = Array(control.name(ofSegment: number).utf8)
         if let entry = entry(ofSegment: number) {

@@ -6,7 +6,8 @@
 import Primitives
 
 extension StateReplica {
-    /// Applies this turn's CRDT.FORGET commands to the store, and writes newly removed replicas to the log.
+    /// Applies the CRDT.FORGET commands of this event loop iteration to the store. Then writes a log record for each newly
+    /// removed replica.
     mutating func persistRemovedReplicas() {
         for hash in facts.leaving { store.removeReplica(withHash: hash) }
         if !facts.leaving.isEmpty { refreshReplicaList() }
@@ -22,8 +23,8 @@ extension StateReplica {
         keptDepartures = store.removed
     }
 
-    /// Replays a log record of a permanently removed replica. The record has no effect on data if the log has no changes of that
-    /// replica.
+    /// Replays a log record that says that a replica was permanently removed. If the log has no changes from that replica, the
+    /// data is unaffected.
     mutating func replayReplicaRemoval(_ payload: [UInt8]) {
         store.removeReplica(withHash: payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
@@ -36,8 +37,8 @@ extension StateReplica {
         isLeaving = true
     }
 
-    /// Once the last client has disconnected during shutdown, announces this epoch's last change to the peers and stops accepting
-    /// writes.
+    /// Finishes the shutdown once the last client has disconnected. Tells the peers which change was this replica's last in its
+    /// current epoch, and stops accepting writes.
     mutating func finishShutdownIfIdle(at now: Now) {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commitPendingMutations(at: now)
@@ -83,8 +84,8 @@ extension StateReplica {
         }
     }
 
-    /// Records which replicas are connected. Writes a log record for each replica that has shut down cleanly and is no longer
-    /// waited for.
+    /// Tells the store which replicas are connected. When the store stops waiting for a replica that has shut down cleanly,
+    /// writes a log record of that shutdown.
     mutating func updateAbsentReplicas(at now: Now) {
         store.updateReplicaPresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
         for name in store.markShutDownReplicasAsLeft(at: now.monotonic) {
@@ -100,8 +101,8 @@ extension StateReplica {
         }
     }
 
-    /// Relays shutdown announcements to peers that missed them. Sends only in the 1st, 2nd, 4th, 8th … gossip round, because a
-    /// replica of an earlier release doesn't understand the announcements and would be sent them endlessly.
+    /// Relays other replicas' shutdown announcements to the peers that missed them. Sends only in gossip rounds 1, 2, 4, 8 and so
+    /// on. A peer of an earlier release doesn't understand the announcements, and would otherwise be sent them in every round.
     mutating func relayShutdownNotices() {
         let ended = store.shutDownReplicas
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   A group of two needs both replicas, so a tool that ran briefly beside a server would leave it without a quorum. A replica
-//   therefore notifies the leader before it exits. If the remaining replicas are still a majority of the voters, nothing changes,
-//   and it keeps its vote for its return. Otherwise it gives up its vote, and regains it as a new replica would. A killed replica
-//   sends no notice, and the others wait for it, because it may have entries that they lack. In a group with a witness, a replica
-//   simply leaves.
+//   A Raft group of two needs both replicas. So if a tool ran briefly beside a server, the tool's exit would leave the server
+//   without a quorum. A replica therefore notifies the leader before it exits. If the remaining replicas are still a majority of
+//   the voters, the departing replica keeps its vote for its return. Otherwise it gives up its vote, and regains it as a new
+//   replica would. A killed replica sends no notice, and the others wait for it, because it may have entries that they lack. In a
+//   group with a witness (a voter without data), a replica simply leaves.
 
 import Primitives
 
@@ -41,8 +41,8 @@ extension StrongReplica {
         releaseDepartingReplicas(at: now)
     }
 
-    /// On the leader, lets departing replicas exit. First removes departing learners, and also departing voters if the remaining
-    /// voters would otherwise lack a quorum.
+    /// On the leader, gives departing replicas permission to exit. Before that, removes departing learners from the Raft group.
+    /// Departing voters are removed too if the remaining voters would otherwise lack a quorum.
     mutating func releaseDepartingReplicas(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
@@ -56,7 +56,7 @@ extension StrongReplica {
         let isStaying = { (node: RaftNodeID) -> Bool in present.contains(node) && !ending.contains(node) }
         var staying = members.voters.filter(isStaying)
         let isEnough = staying.count > members.voters.count / 2 || members.witness != nil
-        // If no voter stays, promote the remaining learners. This happens if a short-lived tool founded the group.
+        // If no voter stays, promote the remaining learners to voters. This happens if a short-lived tool created the Raft group.
         if staying.isEmpty { staying = members.learners.filter(isStaying) }
         let voters = isEnough || staying.isEmpty ? members.voters : staying
         let learners = members.learners.filter { !leavers.contains($0) && !voters.contains($0) }

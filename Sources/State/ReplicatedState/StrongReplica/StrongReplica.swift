@@ -38,9 +38,10 @@ package struct StrongReplica {
         /// A random seed for the keyspace's hashes and random choices, and for elections.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// Whether this replica was started beside existing replicas, and so may run only briefly.
+        /// Whether this replica may be short-lived, because it was started in addition to the workload's existing replicas.
         package var isGuest = false
-        /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
+        /// The group ID that the workload's files would have under the other consistency mode (eventual). Used to explain why the
+        /// files' ID doesn't match.
         package var otherFiles: StateGroupID?
         /// The workload's name as an argument of `mesh state`, and its directory, for messages to the user.
         package var workload = "NAME"
@@ -110,29 +111,34 @@ package struct StrongReplica {
     var isSnapshotWanted = false
     /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
     var hasDiverged = false
-    /// Whether a leadership transfer was already requested in preparation for reloading the log.
+    /// Whether this replica has already asked to hand over leadership, in preparation for reloading its log.
     var isReplaced = false
-    /// `isClosed` is true once the log has closed for a reload. `jobs` counts the outstanding disk jobs of the old and the new log.
+    /// `isClosed`: whether the log has been closed so that it can be reloaded.
+    /// `jobs`: the number of unfinished disk jobs, of both the closed and the reopened log.
     var isClosed = false
     var jobs = 0
     /// Raft records and reads that were deferred while the log was being reloaded.
     var lateRecords: [RaftDiskRecord] = []
     var lateReads: [UInt64] = []
-    /// `trouble` is the group's last reported problem. `suspicion` is the latest diagnosis, first seen at `suspectedAt`.
-    /// `toldTrouble` is the kind of problem last shown to the user.
+    /// `trouble`: the Raft group's last reported problem.
+    /// `suspicion`: the most recently diagnosed problem, which was first seen at `suspectedAt`.
+    /// `toldTrouble`: the kind of problem that was last shown to the user.
     var trouble: RaftGroupProblem?
     var suspicion: RaftGroupProblem?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
     var toldTrouble: RaftGroupProblem.Kind?
     var nextCheck = MonotonicTime(nanoseconds: 0)
-    /// Whether this replica's disk was rolled back, so that peers have seen a later incarnation than the disk records.
+    /// Whether this replica's disk was rolled back to an older state: peers have seen a later incarnation (start number) of this
+    /// replica than the disk records.
     var isOutdated = false
-    /// The keepalive that another thread sends while this replica's thread is busy. The next two properties show when to rebuild it.
+    /// The keepalive that another thread sends while this replica's thread is busy. `pulseLeader` and `arePeersNew` show when the
+    /// keepalive must be rebuilt.
     var pulse: RaftKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
     var pulseGiven: ((RaftKeepalive?) -> Void)?
-    /// The time of the last turn, and whether that turn skipped the peer timeouts because it was late.
+    /// `lastTurn`: the time of the last event loop iteration.
+    /// `wasLate`: whether that iteration ran late, and therefore skipped the check for peer timeouts.
     var lastTurn: MonotonicTime?
     var wasLate = false
     var effects: [Effect] = []

@@ -22,12 +22,14 @@ extension StateGossip {
         var relays: [ReplicaID] = []
         var flights: [InFlightMessage] = []
         var inFlight = 0
-        /// The progress in sending a delta that doesn't fit in one message. That delta is the next one of its origin.
+        /// How much has been sent of a delta that is too large for one message. Of all deltas from the same origin replica, this
+        /// delta is the next to send.
         var partial: GossipMessage.DeltaFragmentProgress?
-        /// Whether a piece of a large delta has been acknowledged since the last digest.
+        /// Whether the peer has acknowledged a fragment of a large delta since its last digest (version summary).
         var hasProgressed = false
         var assembly = DeltaReassembler()
-        /// Whether the peer has been notified, since its last digest, that the log lacks deltas that it needs.
+        /// Whether the peer has been told that this replica's log lacks deltas that the peer needs. Covers the time since the
+        /// peer's last digest.
         var isToldTruncated = false
         /// Whether the peer last reported that it rejects this replica's messages.
         var refuses = false
@@ -64,8 +66,8 @@ extension StateGossip.Peer {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
-    /// Resets the send position of each stalled origin to what the peer has acknowledged, and restarts a stalled transfer of a
-    /// large delta. Returns the number of retransmissions that this causes.
+    /// For each origin replica whose deltas have stalled, moves the send position back to what the peer has acknowledged. Also
+    /// restarts a stalled transfer of a large delta. Returns the number of resulting retransmissions.
     mutating func rewindStalledOrigins() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
@@ -105,7 +107,7 @@ extension StateGossip.Peer {
 extension StateGossip {
     /// Sends the local and relayed deltas that the peer lacks, as far as the window allows.
     mutating func sendPendingDeltas(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
-        // Send nothing before the peer's first digest, because its version is unknown until then.
+        // Send nothing until the peer's first digest has arrived, because the digest tells which changes the peer already has.
         guard peers[index].lastDigest != nil else { return }
         sendDeltas(store.replica, index, store, &effects)
         for origin in peers[index].relays {

@@ -84,7 +84,7 @@ extension Keyspace {
         let home = selected
         let expiry = item(at: index).expiry
         let name = mutationKey(source)
-        // A large value is recorded as a copy of its source, which is deleted afterwards.
+        // For a large value, record a copy from the source key and then the source key's deletion, instead of the whole value.
         let isCopied = shouldRecordAsLargeChange(value(at: index).storedElementCount)
         let value = removeItem(source, at: index, recording: isCopied ? nil : .delete(name))
         selected = database
@@ -281,7 +281,8 @@ extension Keyspace {
         databases[b].expiries = expiries
         (databases[a].footprint, databases[b].footprint) = (databases[b].footprint, databases[a].footprint)
         for (from, to) in [(a, b), (b, a)] {
-            // The keys now in `to` came from `from`. Record their deletion from `from`, as if they had been moved.
+            // The swap has moved these keys from database `from` to database `to`. Record their deletion from database `from`, as
+            // for a move.
             selected = from
             let items = databases[to].items
             for index in 0..<items.count {

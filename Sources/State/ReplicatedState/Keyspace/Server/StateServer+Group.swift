@@ -42,7 +42,7 @@ enum PostponedCallsStatus {
     case nothing
     /// The requests are queued, and will be collected at the end of the event loop turn.
     case listed
-    /// The given number of leading requests has been sent to the Raft group.
+    /// The first requests in the queue have been sent to the Raft group. The value is their count.
     case sent(Int)
 }
 
@@ -110,8 +110,8 @@ extension StateServer {
         askers.append(client.id)
     }
 
-    /// Returns whether the script is cached, after caching a valid EVAL script. The script's text must be forwarded, because the
-    /// leader may not have it. If the result is false, the request is rejected locally.
+    /// Adds a valid EVAL script to the cache, and returns whether the request's script is now cached. This replica needs the
+    /// script's text to forward it, because the leader may not have it. If the result is false, the request is rejected locally.
     private mutating func ensureScriptCached(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
@@ -236,7 +236,7 @@ extension StateServer {
     private mutating func runNextPostponedCall(_ client: StateClient) {
         let call = client.postponed.removeFirst()
         keyspace.arguments = call.words
-        // Use the reply mode from when the request arrived.
+        // Apply the CLIENT REPLY mode that was in effect when the request arrived.
         let replies = client.replies
         client.replies = call.isSilent ? .none : .all
         isDeciding = true
@@ -250,7 +250,8 @@ extension StateServer {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
             guard next.way == .behind else { return enqueueForRaft(client) }
             setCurrentClient(client)
-            // Set the remaining requests aside, because this one may itself need the Raft group, as EXEC does.
+            // Temporarily take the remaining requests out of the queue, because running this request may postpone it again for
+            // the Raft group, as with EXEC.
             let words = client.postponed.removeFirst().words
             let rest = client.postponed
             client.postponed = []
@@ -284,8 +285,8 @@ extension StateServer {
             keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         blockCurrentClient()
         if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
-        // Data may have arrived since the leader answered, so retry if it has. XREAD is always retried immediately, and then
-        // blocks locally.
+        // Retry now if data has arrived since the leader answered. XREAD is always retried immediately, and then blocks on this
+        // replica.
         let isRead = waiting.kind == .stream && group == nil
         if isRead
             || waiting.keys.contains(where: {
@@ -385,7 +386,7 @@ extension StateServer {
 
     // MARK: Rolling back a deposed leader
 
-    /// Disconnects the clients whose replies reflect log entries from `index` on, because those entries were discarded.
+    /// Disconnects the clients whose replies depend on Raft log entries at or after `index`, because those entries were discarded.
     package mutating func disconnectRolledBackClients(from index: UInt64, now: Now) {
         setTime(now)
         for id in clients.keys.sorted() {
