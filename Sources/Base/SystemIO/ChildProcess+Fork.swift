@@ -1,5 +1,6 @@
-// Forked children that run mesh's own code, either as workers or to perform setup that posix_spawn(3) can't before executing a
-// program. Only a single-threaded process may fork, because a lock that another thread holds would stay locked in the child.
+// Forks children that run mesh's own code. A child is either a worker, or executes a program after setup that posix_spawn(3)
+// can't perform. Only a single-threaded process may fork, because a lock that another thread holds would stay locked in the
+// child.
 
 import CLinuxShims
 import Glibc

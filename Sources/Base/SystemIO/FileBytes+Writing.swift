@@ -97,8 +97,8 @@ extension FileBytes {
             && write(bytes, to: file) && ftruncate(file, off_t(bytes.count)) == 0
     }
 
-    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte. Stopping a workload
-    /// changes one byte of its stored order.
+    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte. For example, stopping a
+    /// workload changes one byte of its stored deployment order.
     package static func updateIfChanged(_ path: String, with bytes: [UInt8], isDurable: Bool)
         throws(FileError)
     {

@@ -1,11 +1,11 @@
-// Reaching callees that can't accept connections. Callback requests are routed through the nodes, and callees are notified of
-// calls that are waiting for them at a relay.
+// Helps callers reach callees that can't accept connections. Nodes forward callback requests (asking the callee to connect to the
+// caller), and notify callees of calls that are waiting for them at a relay.
 //
 // Theory of operation
 //
-//   A request is sent to the neighbour from which the callee's announcement came, or to all neighbours if that one has
-//   disconnected. Each node forwards a request once. The callee's node adds the known endpoints of the caller's host, which the
-//   callee compares with the request.
+//   A node sends a request to the neighbour from which the callee's announcement came, or to all neighbours if that neighbour has
+//   disconnected. Each node forwards a request once. The callee's node attaches the endpoints that it knows for the caller's
+//   host, and the callee compares them with the endpoints in the request.
 
 import Identity
 import Primitives
@@ -75,7 +75,8 @@ extension TopicTable {
         store?.certificateChain(leafHash: announcement.certificateHash)?.issuer.hostName
     }
 
-    /// The callees on hosts that aren't connected to this host. Empty in a large domain, where each host has only a few neighbours.
+    /// The callees whose hosts have no connection to this host. Empty in a large domain, where each host connects to only a few
+    /// neighbours.
     package var calleesOnUnconnectedHosts: [RelayedCallee] {
         guard !isLargeDomain, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
@@ -91,13 +92,13 @@ extension TopicTable {
 
     /// Records the neighbour from which an instance's announcement came, as the route to that instance.
     mutating func recordRoute(of announcement: Announcement, from neighbour: Neighbour) {
-        // When the route table is full, remove the routes of the instances that the store has no record of.
+        // When the route table is full, remove the routes to instances that the announcement store no longer knows.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
     }
 
-    /// Records the relays through which peers reach this host's sidecars if they can't connect directly, and notifies the
-    /// sidecars of changes.
+    /// Stores `relays`, through which peers that can't connect directly reach this host's sidecars, and `detours`, the indirect
+    /// routes for outgoing calls. Notifies the sidecars if either has changed.
     mutating func setRelays(_ relays: [Endpoint], _ detours: IndirectRoutes, effects: inout [Effect]) {
         if detours != self.detours {
             self.detours = detours
@@ -108,7 +109,7 @@ extension TopicTable {
         sendReachableEndpoints(effects: &effects)
     }
 
-    /// The indirect routes by which this host's sidecars call hosts that they can't connect to directly.
+    /// The indirect routes that this host's sidecars use to call a host when a direct connection isn't possible.
     struct IndirectRoutes: Equatable, Sendable {
         var endpoints: [Endpoint] = []
         var isOpen = false

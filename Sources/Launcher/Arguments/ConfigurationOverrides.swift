@@ -63,7 +63,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
-        // An image supplies a default command, and an unnamed workload is named after its image.
+        // Find the image first: an image supplies a default command, and gives its name to an unnamed workload.
         let leader = file?.primaryProgram
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
@@ -78,7 +78,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             configuration.command = command
             configuration.programs = programs
             if programs.isEmpty { configuration.ends = "all" }
-            // If a command-line command replaces the config file's programs, it runs in the first program's image.
+            // A command given on the command line replaces the config file's programs, and runs in the image of the file's first
+            // program.
             if programs.isEmpty, let file, let leader {
                 configuration.image = file.withOnlyProgram(leader).image
                 configuration.user = leader.user

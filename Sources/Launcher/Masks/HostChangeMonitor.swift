@@ -103,16 +103,17 @@ final class HostChangeMonitor {
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
         if refreshMasksAndResolverFiles() {
-            // Reset the pause, because more changes tend to follow, as when a directory is deleted and recreated.
+            // Shorten the pause before the next update again, because more changes tend to follow, as when a directory is deleted
+            // and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
         }
-        // An update scans all of /run. Pause at least as long as the update took, to leave half of the time for answering the
-        // program's open(2) calls that `gate` has blocked.
+        // An update scans all of /run, so wait at least as long as this update took before the next. That leaves half of the time
+        // for answering the program's open(2) calls that `gate` has blocked.
         let end = MonotonicTime.current()
         prompt.quietUntil = end + max(prompt.pause, end - now)
     }
 
-    /// Propagates the program's final changes in /run to the host, after the program has exited.
+    /// Propagates to the host the last changes that the program made in /run. Called after the program has exited.
     func flushRunDirectoryChanges() {
         for view in trees.flatMap(\.views) where view.backingPath != nil {
             try? view.synchronize(hiding: masks.places)
@@ -143,8 +144,8 @@ final class HostChangeMonitor {
                     try MountSetup.enterMountNamespace(tree.namespace)
                     try tree.attachPendingMounts()
                 } catch { failure = failure ?? error }
-                // Exit if returning to the outer namespace fails, because the next update would mistake the workload's files for
-                // the host's.
+                // Exit if this process can't return to the outer mount namespace. The next update would otherwise mistake the
+                // workload's files for the host's.
                 guard (try? MountSetup.enterMountNamespace(outer)) != nil else { _exit(ExitCode.ownFailure) }
             }
             guard let failure, failure != lastFailure else { continue }

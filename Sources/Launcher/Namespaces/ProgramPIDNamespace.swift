@@ -73,7 +73,7 @@ struct ProgramPIDNamespace {
         let child: pid_t = mesh_clone(0, SIGCHLD)
         let code: Int32 = errno
         if child == 0 { return 0 }
-        // Switch back to init's own PID namespace, or all its later children would start in the program's.
+        // Switch back to init's own PID namespace. Otherwise all of init's later children would start in the program's namespace.
         guard mesh_enter_namespace(own, 0) == 0 else { _exit(ExitCode.ownFailure) }
         guard child < 0 else { return child }
         // Forking fails with ENOMEM if the namespace's PID 1 has exited.
@@ -99,7 +99,8 @@ struct ProgramPIDNamespace {
         do throws(LaunchFailure) {
             try checked(mesh_enter_namespace(tree.mounts, 0), "cannot enter the image's file system")
             try MountSetup.unshareMountNamespace()
-            // Stop outward propagation, so that the new /proc doesn't appear in the image's tree, whose mounts may be shared.
+            // Stop mounts from propagating out of this namespace. The image's mounts may be shared, and the new /proc mustn't
+            // appear among them.
             try MountSetup.makeMountsSlaves()
             try remountProc(keeping: tree.processFiles)
             if let user {

@@ -15,8 +15,8 @@ enum WorkloadIPRangeSelector {
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
         var choice = AddressRangeSelector(configuration)
-        // Check for the workload's records and state data before reading the range file, because a concurrent launch writes the
-        // range file first and those directories later.
+        // Check whether the workload's records or state data directory exists before reading the range file. A concurrent launch
+        // writes the range file first, and creates the two directories later.
         choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
             where: Directories.exists)
         choice.kept = FileBytes.readText(file).flatMap {
@@ -42,8 +42,8 @@ enum WorkloadIPRangeSelector {
         }
         // Errors are ignored, so that a full disk doesn't prevent a launch.
         try? Directory.createDurably(directory)
-        // Without the range file, a later launch would see the workload's records and assume that an earlier release created the
-        // workload.
+        // Save the range. A later launch that found the workload's records directory but no range file would assume that an
+        // earlier release created the workload.
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))
         return ranges
     }
@@ -59,7 +59,8 @@ enum WorkloadIPRangeSelector {
         }
     }
 
-    /// Returns the IPv4 networks of the host's devices, whose routes may be in other tables, or absent while a device is down.
+    /// Returns the IPv4 networks of the host's network interfaces. The main routing table may lack them: an interface's routes
+    /// may be in another table, or absent while the interface is down.
     private static func hostInterfaceNetworks() -> [IPNetwork] {
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0, let first = list else { return [] }

@@ -14,7 +14,8 @@ enum JobControl {
     static func suspendLauncher(with signal: Int32, untilReadable channel: Int32) {
         let launcher = getpid()
         let watcher: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            // Leave the process group, so that signals that continue or kill the group don't affect the watcher.
+            // Move this watcher process out of the launcher's process group, so that signals that continue or kill the group
+            // don't affect the watcher.
             setpgid(0, 0)
             while Poll.wait(for: .input(channel)) != .ready {}
             kill(launcher, SIGCONT)

@@ -42,8 +42,8 @@ final class LaunchSupervisor {
     var group: ProgramGroup?
 
     private var ports: GatewayPorts
-    /// The deadline of a graceful stop, in nanoseconds. The program then gets its stop signal even if the sidecar is still
-    /// notifying the workload's clients.
+    /// The deadline of a graceful stop, in nanoseconds. At the deadline, the program gets its stop signal even if the sidecar is
+    /// still notifying the workload's clients.
     var leaveDeadline: UInt64?
 
     private var hasNetwork = false
@@ -295,8 +295,8 @@ final class LaunchSupervisor {
             if plan.configuration.isGateway || plan.configuration.workload == .sites {
                 ports.sendSocket(for: line, to: sidecar)
             }
-        // If a `publish` entry changed, stop the old gateways. They get no config updates, and might serve clients that the new
-        // config rejects.
+        // If a `publish` entry changed, stop the old gateways (the sidecars that serve published ports). An old gateway gets no
+        // config updates, and might serve clients that the new config rejects.
         case .keepPorts(let lines): if ports.closeAllExcept(lines) { sidecar.stopOldGateways() }
         case .handsOver:
             if isRunning { sidecar.startGatewayHandover(at: MonotonicTime.current().nanoseconds) }
@@ -325,7 +325,8 @@ final class LaunchSupervisor {
     }
 
     private func startNode() {
-        // Check the instance directory too. A node exits when its directory is deleted, and the same cleanup may have deleted ours.
+        // Check this instance's directory too. A node exits when the node's directory is deleted, and the same cleanup may have
+        // deleted the instance's.
         if isRunning { recovery.scheduleCheck() }
         nodeRequests += 1
         do throws(LaunchFailure) {
@@ -390,7 +391,8 @@ final class LaunchSupervisor {
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             guard child > 0 else { return }
-            // A child reports its error just before it exits, so only a read after the wait is sure to find the report.
+            // Read the children's messages after reaping. A child reports its error just before it exits, so an earlier read
+            // could miss the report.
             readBuilderReports()
             readInitReports()
             readSidecarMessages()
@@ -429,7 +431,7 @@ final class LaunchSupervisor {
                 "the workload's init process ended with \(WaitStatus(raw: status).text)", fix: "")
         }
         guard outcome == nil else { return }
-        // If init was killed, the program died with it, so init's status is used.
+        // Fall back to init's wait status if init reported none for the program. If init was killed, the program died with it.
         outcome = .workload(waitStatus: waitStatus ?? status, failure: failure)
     }
 

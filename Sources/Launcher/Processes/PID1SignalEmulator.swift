@@ -59,8 +59,9 @@ struct PID1SignalEmulator {
         return false
     }
 
-    /// Stops the program and checks its signal masks again. The masks look empty while a program such as tini waits in
-    /// sigtimedwait(2), and stopping interrupts that call. The program is resumed unless the signal is unhandled.
+    /// Stops the program with SIGSTOP, and returns whether `signal` is still neither handled nor blocked. While a program such as
+    /// tini waits in sigtimedwait(2), its signal masks look empty; stopping interrupts that call. The program is resumed unless
+    /// the result is true.
     private func isUnhandledWhenStopped(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
         for _ in 0..<PID1SignalEmulator.stopReadingsMaximum {

@@ -7,8 +7,8 @@ import Glibc
 import SystemIO
 
 enum ProgramPIDChooser {
-    /// The launcher's PID is given to the program only if it exceeds this value. Low PIDs are typical of containers, where they
-    /// repeat in every run, so a random PID is used instead.
+    /// The program gets the launcher's PID only if that PID exceeds this value, and otherwise a random PID. Low launcher PIDs are
+    /// typical of containers, where they repeat in every run.
     private static let ordinary: pid_t = 300
     /// The pid limit that every kernel supports.
     private static let defaultPIDMax: Int32 = 32_768

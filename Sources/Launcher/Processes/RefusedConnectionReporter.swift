@@ -6,14 +6,15 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// Prints refusals if standard error is a terminal. Otherwise nothing is printed, because `mesh why` also shows them.
+/// Prints refused connections if standard error is a terminal. Without a terminal nothing is printed, because `mesh why` also
+/// shows the refusals.
 struct RefusedConnectionReporter {
     private let isTerminal = isatty(2) == 1
     private var told: Set<String> = []
     /// Messages deferred until exit, so that they don't disturb a full-screen program.
     private var kept: [String] = []
 
-    /// The file in which refusals are recorded for the runner, or nil if the launch isn't managed.
+    /// The file in which refused connections are recorded for the runner, and the workload's name. Nil for an unmanaged launch.
     private let history: (file: String, workload: WorkloadName)?
     private var allowance = TokenBucket(burst: Limits.refusalNoticesMaximum, perSecond: 1)
 

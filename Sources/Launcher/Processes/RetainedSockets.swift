@@ -17,15 +17,16 @@ import SystemIO
 
 struct RetainedSockets {
     private var sockets: [(name: String, descriptor: Int32)] = []
-    /// The queue of connection attempts in the mesh-side network namespace.
+    /// The queue of the program's connection attempts that have no listener yet, in the mesh-side network namespace.
     var dials = PacketQueue()
     /// The packet queue in the workload's network namespace.
     var packets = PacketQueue()
 
-    /// The maximum number of retained sockets, each of which uses a launcher descriptor. Any others close with their sidecar.
+    /// The maximum number of retained sockets, each of which uses one of the launcher's descriptors. Sockets beyond this limit
+    /// close when their sidecar exits.
     static let socketsMaximum = 256
 
-    /// Whether nothing is retained. If false, the next sidecar must learn of the retained sockets before it opens any itself.
+    /// Whether no socket or packet queue is retained. If any is, the next sidecar must learn of it before opening sockets of its own.
     var isEmpty: Bool { sockets.isEmpty && !dials.isHolding && !packets.isHolding }
 
     var hasWaitingConnection: Bool {

@@ -15,10 +15,11 @@ package enum SignalAction: Equatable, Sendable {
     case ignore
     /// Forward the signal to the program.
     case forward
-    /// Forward the signal only if the program has left the process group, since it has otherwise received it already.
+    /// Forward the signal only if the program has left the launcher's process group. A program in the group has already received
+    /// the signal.
     case forwardToOutsider
 
-    /// Chooses the route for a signal. `code` is its `si_code`: SI_KERNEL if the kernel sent it, and 0 or less for kill(2).
+    /// Chooses the action for a signal. `code` is the signal's `si_code`: SI_KERNEL if the kernel sent it, and 0 or less for kill(2).
     package init(signal: Int32, code: Int32) {
         let isFromKernel = code > 0
         switch signal {
@@ -26,7 +27,8 @@ package enum SignalAction: Equatable, Sendable {
         case SIGHUP where isFromKernel: self = .forwardToOutsider
         case SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH:
             self = isFromKernel ? .ignore : .forward
-        // Forward all other signals, including those from timers and limits that were set before this process executed mesh-launch.
+        // Forward all other signals. These include signals from timers and resource limits that this process had before it
+        // executed mesh-launch.
         default: self = .forward
         }
     }
@@ -41,7 +43,8 @@ package enum SignalAction: Equatable, Sendable {
     }
 }
 
-/// The signals that init has recently received directly. They were sent to the whole process group, so the workload has them too.
+/// The signals that init has recently received directly, rather than through the launcher. Such a signal was sent to the whole
+/// process group, so the workload has received it too.
 package struct RecentGroupSignals: Sendable {
     /// How long a forwarded signal is treated as a duplicate of a direct one, in nanoseconds. On a busy host the launcher may
     /// wait that long for a CPU.
@@ -53,7 +56,8 @@ package struct RecentGroupSignals: Sendable {
 
     package mutating func record(_ signal: Int32, at nanoseconds: UInt64) { times[signal] = nanoseconds }
 
-    /// Returns whether init has just received the forwarded `signal` directly too. Each direct signal matches only once.
+    /// Returns whether `signal`, which the launcher forwarded, duplicates a signal that init has just received directly. Each
+    /// directly received signal matches only once.
     package mutating func consumeDuplicate(_ signal: Int32, at nanoseconds: UInt64) -> Bool {
         guard let time = times.removeValue(forKey: signal) else { return false }
         return nanoseconds &- time <= RecentGroupSignals.window

@@ -13,7 +13,7 @@ extension FileTransfer {
         Directories.environmentVariable(variableName).flatMap(FileTransfer.init(variableValue:))
     }
 
-    /// Runs the transfer and exits. `rights` holds the image's user, and is nil for a host program.
+    /// Runs the transfer and exits. `rights` specifies the image's user, and is nil for a program that runs without an image.
     func run(credentials rights: ImageCredentials?) -> Never {
         ChildProcess.resetSignals()
         let root = WorkloadRoot()

@@ -5,8 +5,8 @@ import Orders
 import SidecarProtocol
 import Workloads
 
-/// Checks that the request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
-/// another. Both sidecars must be recent enough to know a flow's origin.
+/// Checks that HTTP request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
+/// another. The sidecars of both workloads must be recent enough to know where a flow originated.
 enum ForwardedPortRuleChecks {
     static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
         let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }

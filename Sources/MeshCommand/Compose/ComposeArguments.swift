@@ -14,8 +14,8 @@ struct ComposeArguments {
 
     init(_ words: [String]) throws(CommandError) {
         var rest: ArraySlice<String> = words[...]
-        // Parse leading options both before and after the word `compose`, because docker passes its own options and that word on
-        // to a plugin.
+        // Parse leading options both before and after the word `compose`. When docker runs a plugin, it passes on its own options
+        // and that word.
         for _ in 0..<2 {
             if ["-v", "--version"].contains(rest.first) { rest = ["version"] }
             try parseOptions(

@@ -25,8 +25,8 @@ struct ServiceRequest {
         self.outline = outline
     }
 
-    /// Determines the project. As with docker compose, a name is sufficient if it is given with `-p`, or if no file is specified
-    /// or found.
+    /// Determines which project the request is for. As with docker compose, the project's name alone is sufficient if the name is
+    /// given with `-p`, or if no compose file is specified or found.
     init(_ given: ProjectRequest) throws {
         request = try given.withLocalValues()
         let name: String? =
@@ -60,8 +60,8 @@ struct ServiceRequest {
             ).identity)
     }
 
-    /// Returns the outline of a project selected with `-p` and without `-f`. docker compose reads no file in that case. mesh does
-    /// read the compose file if it can, to learn which volumes aren't external.
+    /// Returns the outline of a project that was selected with `-p` and without `-f`. In that case docker compose reads no file,
+    /// but mesh reads the compose file if it can, to learn which volumes aren't `external`.
     private static func outlineWithAllProfiles(named name: String, _ request: ProjectRequest) throws
         -> ProjectOutline
     {

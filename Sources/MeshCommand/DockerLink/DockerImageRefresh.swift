@@ -23,8 +23,8 @@ enum DockerImageRefresh {
         guard command.imageAction == "tag", let docker = try? DockerClient(unchecked: "docker") else {
             return
         }
-        // Update the image's other tags too. `docker tag` refreshes the timestamp of all of them, so an outdated tag would then
-        // appear newer than mesh's image.
+        // Update the image's other tags too. `docker tag` refreshes the timestamp of all of an image's tags, which would make an
+        // outdated tag appear newer than mesh's image.
         let names: [JSON] = try command.images.flatMap { try docker.inspectImage($0)?["RepoTags"].list ?? [] }
         try loadIfOutdated(names.compactMap(\.text), paths)
     }
@@ -38,7 +38,7 @@ enum DockerImageRefresh {
             let (own, theirs): (ImageComparisonInfo, ImageComparisonInfo) = (
                 ImageComparisonInfo(stored, paths), ImageComparisonInfo(docker: json)
             )
-            // If docker lacks the image, load it only if it didn't come from a registry, because docker pulls those itself.
+            // If docker lacks the image, load it only if it didn't come from a registry. docker pulls registry images itself.
             guard
                 json == .null
                     ? stored.index.isEmpty && docker.outputLines(["version"]) != nil

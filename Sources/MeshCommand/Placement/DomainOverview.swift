@@ -46,7 +46,7 @@ struct DomainOverview {
             + (waiting.isEmpty ? "" : "\n" + waiting.map(\.text).joined())
     }
 
-    /// The waiting workloads that no host lists as assigned, not even an unresponsive one.
+    /// The workloads in `waiting` that aren't assigned to any host, not even to an unresponsive host.
     private var unassignedWorkloads: [WaitingWorkload] {
         let claimed = Set(assignments.map { $0.0.workload })
         return waiting.filter { !claimed.contains($0.workload) }

@@ -1,4 +1,4 @@
-// Replaces this process with a launcher that runs one config alongside the managed instances of its workload.
+// Replaces this process with a launcher that runs an unmanaged instance of a workload, alongside the workload's managed instances.
 
 import AgentLogic
 import Applications

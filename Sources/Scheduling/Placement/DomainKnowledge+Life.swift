@@ -1,8 +1,8 @@
-// Failure detection for hosts. A host's silence counts only while its heartbeat is awaited; `HeartbeatSchedule` describes how awaited
-// hosts are probed.
+// Failure detection for hosts. A host's silence counts only while this host expects heartbeats from it (the host is "awaited").
+// `HeartbeatSchedule` describes how awaited hosts are probed.
 //
-// If many hosts fall silent together, a network failure or overload is more likely than their death. Their assignments then stay
-// valid for a while, and are released one host at a time.
+// If many hosts fall silent together, a network failure or overload is more likely than the death of them all. The instances
+// assigned to those hosts then stay assigned for a while, and are released one host at a time.
 
 import Identity
 import Primitives
@@ -38,8 +38,8 @@ extension DomainKnowledge {
         at now: MonotonicTime
     ) -> Bool {
         guard let known = hosts[host], known.beat != beat else { return false }
-        // Heartbeats and host statuses travel separately. If this heartbeat is from a runner start whose status hasn't arrived,
-        // store it for later. Otherwise it would keep the assignments of the host's previous runner valid.
+        // Heartbeats and host statuses travel separately. If the sender's runner has restarted and its new status hasn't arrived,
+        // store the heartbeat for later. Counting it now would keep the previous runner's instance assignments valid.
         if let run, run != known.hostStatus.begun {
             hosts[host]?.earlyBeat = (run, beat, now)
             return false
@@ -73,8 +73,8 @@ extension DomainKnowledge {
 
     // MARK: Compensating for this host's own delays
 
-    /// Restarts the silence timers after this host was stalled. Dead hosts stay dead, because their old assignments would
-    /// otherwise stop the instances that replaced them.
+    /// Restarts the heartbeat timeouts after this host was stalled. Hosts that are presumed dead stay dead. Otherwise their old
+    /// instance assignments would become valid again, and stop the replacement instances.
     mutating func resetSilenceTimers(at now: MonotonicTime) {
         for host in awaited {
             startAwaitingHeartbeat(from: host, since: now)
@@ -104,7 +104,7 @@ extension DomainKnowledge {
         heartbeatOverdueTime(of: host).map { $0 <= now } ?? false
     }
 
-    /// The awaited hosts that would have to be reported to the other hosts if their heartbeats became overdue.
+    /// The monitored hosts that this host would have to report to the others as silent if their heartbeats became overdue.
     var reportableHosts: [String] {
         guard neighbours != nil else { return [] }
         return awaited.filter { !dead.contains($0) && !earlier.contains($0) && hosts[$0]?.beats != 0 }
@@ -120,10 +120,10 @@ extension DomainKnowledge {
         return true
     }
 
-    /// Chooses this host's ring neighbours again, and the hosts to probe.
+    /// Recomputes this host's neighbours in the monitoring ring, and chooses the hosts to probe.
     ///
     /// - Parameter turn: a counter that increases by 1 with each call.
-    /// - Returns: the hosts from which the next heartbeat requests a reply, or nil if all hosts monitor each other.
+    /// - Returns: the hosts that the next heartbeat asks for a reply, or nil if every host monitors all others.
     mutating func selectHostsToProbe(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
         guard hosts.count > Limits.watchedHosts else {
             neighbours = nil
@@ -151,8 +151,8 @@ extension DomainKnowledge {
         return awaited.subtracting(dead).union(inTurn).subtracting(earlier)
     }
 
-    /// Returns the nearest responsive hosts on one side of the ring. Each host that has just fallen silent adds two more, so that
-    /// a long gap is found in a few rounds.
+    /// Returns the nearest responsive hosts in one direction of the monitoring ring. For each host on the way that has just
+    /// fallen silent, two more hosts are returned, so that a long run of silent hosts is found in a few rounds.
     private func nearestResponsiveHosts(in side: some Sequence<String>, at now: MonotonicTime) -> [String] {
         var (found, wanted) = ([String](), Limits.watchedHosts / 2)
         for host in side where !earlier.contains(host) {
@@ -211,7 +211,7 @@ extension DomainKnowledge {
         rebooting = awaited
     }
 
-    /// Returns whether a live or rebooting host has reserved the workload, in order to run it again after its reboot.
+    /// Returns whether a live or rebooting host has reserved the workload so that it can run the workload again after rebooting.
     func isReservedAcrossReboot(_ name: WorkloadName) -> Bool {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
@@ -241,7 +241,7 @@ extension MonotonicTime {
 extension Limits {
     /// How long a host may be silent before it is presumed dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
     package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
-    /// The final part of `hostSilenceTimeout`, during which all hosts probe the silent host.
+    /// How long all hosts probe a silent host before it is presumed dead. This period is the end of `hostSilenceTimeout`.
     static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
     /// How long a host's silence timeout stays doubled after it was wrongly presumed dead because of a short silence.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
@@ -249,8 +249,8 @@ extension Limits {
     package static let rebootDuration: MonotonicTime.Duration = .seconds(300)
     /// How long this host waits after startup for a first heartbeat from the hosts recorded on its disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
-    /// The domain-wide budget of heartbeats per second in earlier releases. In a domain with more hosts than this, each sends
-    /// less often.
+    /// The budget of heartbeats per second for a whole domain in earlier releases. If a domain has more hosts than this number,
+    /// each host sends less often.
     static let heartbeatsPerSecond: UInt64 = 100
     /// The number of ring neighbours that each host monitors.
     static let watchedHosts = 4
@@ -258,12 +258,12 @@ extension Limits {
     static let probeBeats: UInt64 = 4
     /// The maximum number of dead hosts that one heartbeat probes.
     static let askedDeadMaximum = 8
-    /// The minimum number of hosts that must fall silent within `massSilenceDuration` for a network failure to be assumed. They
-    /// must also be over a third of all hosts, unless no host is heard at all. Their assignments then stay valid for a while.
+    /// A network failure is assumed if at least this many hosts fall silent within `massSilenceDuration`. The silent hosts must
+    /// also be over a third of all hosts, unless no host is heard at all. Their instance assignments then stay valid for a while.
     static let massSilenceHostsMinimum = 3
     static let massSilenceDuration = MonotonicTime.Duration.seconds(30)
-    /// After many hosts fall silent together, how long the first host's assignments stay valid. The other hosts' assignments
-    /// expire one by one afterwards, all within about `releaseDuration`.
+    /// After many hosts fall silent together, their instance assignments expire one host at a time. This is the delay for the
+    /// first of those hosts. The others follow, all within about `releaseDuration`.
     package static let holdDuration = MonotonicTime.Duration.seconds(15)
     static let releaseIntervalMaximum = MonotonicTime.Duration.seconds(5)
     static let releaseDuration = MonotonicTime.Duration.seconds(100)

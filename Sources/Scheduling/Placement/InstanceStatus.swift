@@ -9,7 +9,8 @@ import Workloads
 package struct InstanceStatus: Hashable, Sendable {
     /// The instance's details, with the process ID, source file and duration cleared.
     private var row: ManagedWorkload
-    /// When the current state began or, for a waiting instance, when it starts next, by its host's clock.
+    /// The time at which the current state began or, if the instance is waiting, at which it will next start. Measured by the
+    /// clock of the instance's host.
     private var time: WallTime
 
     /// Creates the status of an instance. If `former`, the previous status, has the same state and nearly the same time, that

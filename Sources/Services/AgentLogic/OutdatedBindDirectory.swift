@@ -1,5 +1,5 @@
-// Recognizes a user's directory that is outdated because its data has moved and changed elsewhere, regardless of the name or role
-// under which it is mounted now.
+// Detects that a user's directory is outdated, because its data has moved elsewhere and has changed there. The detection doesn't
+// depend on the volume name or mount role under which the directory is mounted now.
 
 import Identity
 import Orders
@@ -10,8 +10,8 @@ import Workloads
 package struct FormerVolumeEvidence: Hashable, Sendable {
     package let directory: String
     package let marker: VolumeIdentityMarker?
-    /// The volume that has moved out of this directory, according to this host's records. The marker alone isn't enough, because
-    /// a restore changes the volume's ID.
+    /// The name of the volume that has moved out of this directory, according to this host's records. `marker` alone can't
+    /// identify the volume, because a restore changes the volume's ID.
     package let formerVolume: String?
 
     package init(directory: String, marker: VolumeIdentityMarker?, formerVolume: String?) {
@@ -29,8 +29,8 @@ package struct OutdatedBindDirectory {
     package let host: String
     private let view: DomainVolumeView
 
-    /// Returns nil unless a later home host has used the data. A user's copy of a directory that is still in use isn't considered
-    /// stale.
+    /// Returns nil unless the data has since been used on a later home (the host that stores a volume). A copy that the user has
+    /// made of a directory that is still in use doesn't count as outdated.
     package init?(_ marks: [FormerVolumeEvidence], _ view: DomainVolumeView) {
         var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
         for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
@@ -65,8 +65,8 @@ package struct OutdatedBindDirectory {
     }
 }
 
-/// A bind mount whose data isn't in the user's directory on this host, because the data has moved away or the directory is in
-/// another checkout.
+/// A bind mount whose service doesn't use the user's directory on this host. Either the data has moved away, or the directory
+/// belongs to another checkout of the project.
 package struct RelocatedBindMount: Hashable, Sendable {
     /// The changes that the user has made to the directory since the data moved.
     package struct Edits: Hashable, Sendable {
@@ -74,20 +74,23 @@ package struct RelocatedBindMount: Hashable, Sendable {
         package var files: [String] = []
         /// The files that the service has changed too.
         package var conflicts: [String] = []
-        /// Files whose edits were delivered earlier, but of which the home host now has an older version again. These files are
-        /// blocked.
+        /// Files whose edits were delivered earlier, but which have since gone back to an older version on the volume's home
+        /// host. These files are blocked from delivery.
         package var reverted: [String] = []
-        /// The unedited files of which the home host has another version, or none. These aren't included in `files`.
+        /// The files that the user hasn't edited, but that are different or missing on the volume's home host. These aren't
+        /// included in `files`.
         package var differing: [String] = []
-        /// The files that belong to a database on the volume's home host.
+        /// The files that, on the volume's home host, are part of a database.
         package var databases: [String] = []
         /// The files that a running service has open for writing, or has mapped.
         package var openFiles: [String] = []
-        /// Whether this host has no record of the directory. `files` then lists the files that differ from the service's.
+        /// Whether this host has no earlier record of the directory to compare with. In that case, `files` lists the files that
+        /// differ from the service's copies.
         package var isFirst: Bool = false
         /// Why the home host can't accept the edits; empty if it can.
         package var obstacle: String = ""
-        /// Whether so many files were removed that this is treated as a cleanup of the unused directory.
+        /// Whether the user has removed so many files that the removals count as a cleanup of the unused directory, rather than
+        /// as edits.
         package var isCleared: Bool = false
         /// Whether the directory has more than `filesMaximum` files, so that its edits are unknown.
         package var isTooLarge: Bool = false
@@ -103,7 +106,7 @@ package struct RelocatedBindMount: Hashable, Sendable {
     package let directory: String
     /// The volume's home host; empty on a standalone host.
     package let home: String
-    /// A workload that mounts the volume, for which this host has an operator's key.
+    /// A workload that mounts the volume, and that this host's operator key covers.
     package let workload: WorkloadName
 
     package init(volume: String, directory: String, home: String, workload: WorkloadName) {

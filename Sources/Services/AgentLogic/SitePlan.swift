@@ -1,4 +1,4 @@
-// The sites that a host serves according to all current orders, and the certificates that they need.
+// The sites that a host serves according to all current deployment orders, and the certificates that these sites need.
 
 import Identity
 import Orders
@@ -12,7 +12,8 @@ package struct SitePlan {
         package let scope: OrderScope
         package var site: Site
 
-        /// The times at which the order claimed its names and ports; nil for a route that isn't applied yet, and so is the newest.
+        /// The time at which the deployment order claimed each of its host names and ports. Nil for a route that isn't applied
+        /// yet, which counts as the newest.
         package var claims: [UInt64: UInt64]?
 
         package init(workload: WorkloadName, scope: OrderScope, site: Site, claims: [UInt64: UInt64]? = nil) {
@@ -37,8 +38,8 @@ package struct SitePlan {
 
         func claimTime(of claim: IngressClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
-        /// The route split by the claim time of its names. A name's time is that of its newest claim, because a change of ports
-        /// is a new claim.
+        /// This route split into parts, each with the host names that were claimed at the same time. A name's time is the latest
+        /// claim of that name or of the site's ports, because changing the ports counts as a new claim.
         fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { claimTime(of: .sitePort($0)) }.max() ?? 0
             return Dictionary(grouping: site.names) {
@@ -78,14 +79,15 @@ package struct SitePlan {
 
     package private(set) var routes: [Route] = []
     package private(set) var conflicts: [Conflict] = []
-    /// The routes that only respond with 403, at every port that other routes have opened. They stand for sites that deny all
-    /// clients, and for omitted sites with access restrictions.
+    /// The routes that only respond with 403, on every port that other routes have opened. These routes represent sites that deny
+    /// all clients, and sites with access restrictions that were left out of the plan.
     package private(set) var closures: [Route] = []
     /// The routes of each host name. The first route determines where the name's certificate comes from.
     package private(set) var byName: [String: [Route]] = [:]
     /// Whether any of the routes' workloads should run.
     package var isWanted = false
-    /// A hash of each scope's sites, including those that only other hosts serve. The hashes show whether an agent has seen a change.
+    /// A hash of the sites in each scope (this host or the domain), including sites that only other hosts serve. The hashes show
+    /// whether an agent has seen a change.
     package private(set) var digests: [OrderScope: UInt64] = [:]
 
     /// - Parameter mayServe: returns whether this host may run a workload.
@@ -96,7 +98,7 @@ package struct SitePlan {
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.CallRule> = []
-        // The older claim wins. Claims of equal age stay in their original order.
+        // In a conflict, the route that claimed the name or port first wins. Routes with equal claim times keep their original order.
         let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(
             \.splitByClaimTime)
         for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
@@ -130,8 +132,8 @@ package struct SitePlan {
         closures = all.filter(\.site.hasAccessControl).compactMap(denyAllRoute)
     }
 
-    /// Returns the plan without the routes that have these IDs. Their addresses stay reserved, and those with access restrictions
-    /// respond with 403.
+    /// Returns the plan without the routes that have these IDs. The addresses of the removed routes stay reserved. If a removed
+    /// route had access restrictions, its addresses respond with 403.
     package func removingRoutes(_ ids: Set<String>) -> SitePlan {
         guard !ids.isEmpty else { return self }
         var plan: SitePlan = self
@@ -145,8 +147,8 @@ package struct SitePlan {
         return plan
     }
 
-    /// Returns a route that responds with 403 for the names of `route`, or nil if no name needs one. A name is skipped if another
-    /// workload, or a route with its own access restrictions, serves exactly that address.
+    /// Returns a route that responds with 403 for the host names of `route`, or nil if every name is skipped. A name is skipped
+    /// if exactly the same address is served by another workload, or by a route with its own access restrictions.
     private func denyAllRoute(for route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in

@@ -51,8 +51,8 @@ enum SiteAlerts {
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }
             }
-            // Warn no earlier than the last sixth of the lifetime, halfway through the renewal window, to suit short-lived
-            // certificates too.
+            // Don't warn before the last sixth of the certificate's lifetime, which is halfway through the renewal window. This
+            // cap makes the warning suit short-lived certificates too.
             end = held.end
             warning = min(warning, (held.end - held.begin) / 6)
             advice = "it wasn't renewed in time"

@@ -50,7 +50,8 @@ struct MetricsHandler {
         family("tcp_write_bytes_total", .counter, "Payload bytes sent to the peer.") { $0.sent }
     }
 
-    /// Uses Istio's metric names: requests count as received and responses as sent, on both sides.
+    /// Writes the flow metrics under Istio's names. At both caller and callee, request bytes count as "received" and response
+    /// bytes as "sent".
     private static func writeIstioMetrics(_ series: Series, to text: inout PrometheusTextWriter) {
         func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
             text.addFamily(name, .counter, help) { family in

@@ -19,7 +19,7 @@ import Transport
 final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     let handle: FlowHandle
     private var routes: ArraySlice<WorkloadRoute>
-    /// Returns the fallback routes. Nil once they have been moved into `routes`.
+    /// A closure that returns the fallback routes to try when `routes` is empty. Nil once its result has been moved into `routes`.
     private var restOfRoutes: (() -> [WorkloadRoute])?
     private let events: SocketEventDispatcher
     private let sockets: NamespaceThread
@@ -35,7 +35,8 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     private var frames: (([UInt8], UInt16) -> Void)?
     /// The workload's other ports that have sent replies.
     private var others: Set<UInt16> = []
-    /// The workload port to which the peer's datagrams are sent, or nil if the peer has selected a port that hasn't replied.
+    /// The workload port to which the peer's datagrams are sent. Nil if the peer has switched to another port from which the
+    /// workload hasn't replied.
     private var target: UInt16?
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
@@ -109,8 +110,8 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
         callerPorts.add(self, from: source)
     }
 
-    /// Connects the socket to its destination, so that it receives only that destination's replies. Another socket on the same
-    /// source port then receives the rest.
+    /// Connects the socket to `destination`, so that the socket receives replies only from there. Replies from elsewhere then go
+    /// to another socket that is bound to the same source port.
     func connectToDestination() {
         if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
     }

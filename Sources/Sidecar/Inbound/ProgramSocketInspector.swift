@@ -131,8 +131,8 @@ final class ProgramSocketInspector {
         return mesh_takes_datagram(socket, &datagram) != 0
     }
 
-    /// Handles the program's connection to its own address. The program reaches its served port as peers do, even if it listens
-    /// only on 127.0.0.1 or `serves` maps the port to another.
+    /// Handles a connection from the program to the workload's own address. The program can reach its served port the way peers
+    /// do, even if it listens only on 127.0.0.1, or `serves` maps that port to another.
     func handleConnectionToSelf(_ dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
         reportListeningPorts()

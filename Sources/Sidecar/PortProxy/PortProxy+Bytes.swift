@@ -31,7 +31,7 @@ extension PortProxy {
                 let number: UInt64 = connection.pointee.number
                 handleConnected(connection)
                 guard connection.pointee.number == number else { return }
-                // Read now, because edge-triggered epoll won't report this event's input again.
+                // Read from the workload now, because edge-triggered epoll won't report input that arrived with this event again.
                 _ = forwardInput(connection, isFromClient: false, readsUntilEmpty: true)
             }
             return
@@ -51,7 +51,8 @@ extension PortProxy {
         }
     }
 
-    /// Sends one side's buffered data, then forwards more input from the other side. Returns false if the connection has ended.
+    /// Sends the data that is buffered for one side. If all of it is sent, forwards more input from the other side. Returns false
+    /// if the connection has ended.
     func flush(_ connection: UnsafeMutablePointer<PortProxyConnection>, toClient: Bool) -> Bool {
         if connection.pointee[unsent: toClient].isEmpty { return true }
         let socket: Int32 = connection.pointee[socket: toClient]
@@ -70,7 +71,8 @@ extension PortProxy {
         readsUntilEmpty isToTheEnd: Bool
     ) -> Bool {
         guard connection.pointee.stage == .open else { return false }
-        // Skip a side that is already queued in `again`. Otherwise each event of a bulk transfer would add another entry.
+        // Skip a side whose next read is already queued in `again`. Otherwise each event of a bulk transfer would queue that side
+        // once more.
         guard !connection.pointee[isQueued: isFromClient], !connection.pointee[hasEnded: isFromClient] else {
             return true
         }

@@ -92,7 +92,7 @@ struct ForwardedClientConnection: Sendable {
     let load: PortConnectionCount
 }
 
-/// The source and destination addresses by which a client reaches the workload, in the order in which they are tried.
+/// A choice of source and destination address for connecting an outside client to the workload. The cases are tried in order.
 enum PortProxyRoute: UInt8, CaseIterable {
     /// From the client's real address. Available only on the `veth` datapath.
     case client

@@ -4,9 +4,9 @@
 //
 //       write the remaining bytes ──▶ forward the FIN, if one was read ──▶ wait until they are sent ──▶ close, or reset
 //
-//   A socket that will be reset waits only briefly, because its program may be blocked in a write and needs the error. A socket
-//   with a complete stream waits for a slow reader, and is reset if its program writes, as the kernel would reset a closed
-//   socket.
+//   If the connection will end with a reset, the wait is brief, because the receiving program may be blocked in a write and needs
+//   the error. If the stream is complete, the socket waits for a slow reader. If that reader writes meanwhile, the socket is
+//   reset, as the kernel would reset a closed socket.
 //
 //   A timer polls the socket, and also keeps this object alive. Few connections close this way.
 
@@ -120,8 +120,8 @@ final class ClosingSocket {
     /// The number of bytes in the kernel that could be lost if the socket were closed now.
     private var queuedByteCount: Int {
         guard remainder.isReset else { return Socket.unsentByteCount(of: socket, isFinished: isFinished) }
-        // Count unacknowledged bytes, because a reset stops retransmissions. Count none for the user-space stack, because it can
-        // still read the data after the close, and waits for delivery itself.
+        // Before a reset, count unacknowledged bytes, because the reset stops retransmissions. If the socket leads to the
+        // user-space stack, count nothing: the stack can still read the data after the close, and waits for delivery itself.
         return stack == nil ? Socket.unacknowledgedByteCount(of: socket) : 0
     }
 

@@ -39,7 +39,7 @@ final class SocketRelay {
         fileprivate var isWatched = false
         fileprivate var watchesRoom = false
 
-        /// Whether a FIN follows the socket's last bytes.
+        /// Whether the socket has received a FIN after its last bytes, and reports no error.
         fileprivate var hasShutDown: Bool {
             let events = Poll.pendingEvents(
                 of: Poll.Source(descriptor, events: Int32(SocketEventDispatcher.ended)))
@@ -151,7 +151,8 @@ final class SocketRelay {
     /// Forwards one side's FIN, after the other side has received all of its data.
     private func forwardFIN(_ from: Side, _ to: Side) {
         from.hasEnded = true
-        // The callee's socket isn't shared with another process, so the close that follows is enough to send its FIN.
+        // If both directions have now ended, the callee's socket needs no shutdown(2). No other process shares that socket, so
+        // the close that follows sends the FIN.
         if to.hasEnded, to === callee {
             Socket.setResetOnClose(to.descriptor, false)
         } else {

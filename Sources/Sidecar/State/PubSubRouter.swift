@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   PUBLISH ── state process ──▶ hub ──▶ one sender per stream ──▶ stream ──▶ the other sidecar
+//   PUBLISH ── state process ──▶ this router ──▶ one sender per stream ──▶ stream ──▶ the other sidecar
 //   program ◀── its SUBSCRIBE ◀── state process ◀── one receiver per stream ◀── stream ◀── the other sidecar
 //
-//   The core authorizes each stream like a flow. A publisher's sidecar gets credit only for messages that the local state process
-//   has accepted, which bounds all buffering.
+//   `SidecarCore` authorizes each stream as it does a flow. A publisher's sidecar gets flow-control credit only for messages that
+//   the local state process has accepted. That bounds all buffering.
 
 import Identity
 import Logging
@@ -26,7 +26,7 @@ final class PubSubRouter: LoopIterationEndHandler {
         var heard: UInt64 = 0
         /// The number of messages published here that weren't delivered to a subscriber.
         var missed: UInt64 = 0
-        /// The number of other publishers' messages that this program missed.
+        /// The number of messages published by other workloads that this program missed.
         var unheard: UInt64 = 0
         /// The number of messages that the domain's policy denied, in either direction.
         var denied: UInt64 = 0
@@ -147,8 +147,8 @@ final class PubSubRouter: LoopIterationEndHandler {
         return true
     }
 
-    /// Returns whether the policy allows a message on `channel`. For each stream and rule, records the first denial, including
-    /// one that isn't enforced.
+    /// Returns whether the policy allows a message on `channel`. The first denial by each rule on each stream is recorded, even
+    /// if the denial isn't enforced.
     func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdictCache) -> Bool {
         guard driver.core.authorizesByChannelName else { return true }
         return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {

@@ -14,7 +14,8 @@ struct StateProcessSettings: Equatable, Sendable {
     var path: String
     var replica: [UInt8]
     var group: StateGroupID
-    /// The group ID that the files would have if they had been written in the other consistency mode (eventual or strong).
+    /// The group ID that the state's files would have under the other consistency mode: strong if this replica is eventual, and
+    /// vice versa.
     var otherGroup: StateGroupID
     var configuration: WorkloadConfiguration.StateStoreSettings
     /// The address to which clients connect.
@@ -22,7 +23,8 @@ struct StateProcessSettings: Equatable, Sendable {
     var isStrong: Bool
     /// The ID of the consensus group that this replica creates if its directory is empty; nil if it only joins one.
     var founds: UInt64?
-    /// Whether the replica belongs to an unmanaged launch with `--join`, which may run alongside the others only briefly.
+    /// Whether the replica belongs to an unmanaged launch with `--join`. Such a replica may run alongside the other replicas only
+    /// briefly.
     var isGuest: Bool
     /// Whether the replica is a witness, which votes in a strongly consistent state but stores none of its data.
     var isWitness: Bool
@@ -39,7 +41,7 @@ enum StateProcessRequest: Equatable {
     case replicaUp(InstanceID)
     case replicaDown(InstanceID)
     case received([UInt8], from: InstanceID)
-    /// Deliver a message that another workload has published on a channel.
+    /// Deliver to the local subscribers a pub/sub message that another workload has published on `channel`.
     case hear(channel: [UInt8], text: [UInt8])
     /// Sets whether any other workload subscribes to this one's channels.
     case watch(Bool)
@@ -59,7 +61,7 @@ enum StateProcessReport: Equatable {
     case published(channel: [UInt8], text: [UInt8])
     /// The state store has finished loading its files.
     case opened
-    /// Whether the other replicas currently depend on this one as their leader.
+    /// Whether the other replicas currently depend on this replica as their Raft leader.
     case leads(Bool)
     /// A message to show to the user at the terminal.
     case told(String)
@@ -69,7 +71,7 @@ enum StateProcessReport: Equatable {
     case failed(String)
     case log(LogLevel, String)
     case role(String?)
-    /// Requests the script process. Its end of the channel is attached.
+    /// Asks for the process that runs scripts to be started. The descriptor for that process's end of the channel is attached.
     case startScripts
     case endScripts
     /// Sent every second while the process is busy, so that an exiting sidecar keeps waiting for it.

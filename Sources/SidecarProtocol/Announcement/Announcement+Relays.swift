@@ -1,5 +1,5 @@
-// Marks which of an announcement's endpoints belong to relays. Relay endpoints are listed with the others, so that a reader that
-// doesn't know this extension can still use them.
+// An announcement extension that marks which endpoints belong to relays. Relay endpoints are in the same list as all other
+// endpoints, so that a reader that doesn't know the extension can still use them.
 
 import Identity
 import Primitives

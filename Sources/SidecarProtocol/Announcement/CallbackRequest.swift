@@ -1,5 +1,5 @@
-// A callback request, by which a caller that can't connect to its callee asks the callee to connect to it instead. It resembles
-// an announcement with a single reader.
+// A callback request: a caller that can't connect to its callee asks the callee to open the connection instead. The request
+// resembles an announcement that only the callee can read.
 //
 // Theory of operation
 //
@@ -8,8 +8,8 @@
 //     └──────────── TCP, and the request's number ◀─────────────────┘
 //     └──────────── the handshake, which the caller begins ────────▶
 //
-//   The request is encrypted to the callee's static key with the Noise pattern N, so the nodes in between learn only that
-//   a host wants to reach an instance. Like an announcement, its content is authenticated by the caller's leaf certificate.
+//   The request is encrypted to the callee's static key with the Noise pattern N, so the nodes in between learn only that a host
+//   wants to reach an instance. As with an announcement, the caller's leaf certificate authenticates the content.
 
 import Identity
 import Primitives
@@ -139,7 +139,7 @@ package enum CallbackRefusal: Error, Equatable, Sendable, CustomStringConvertibl
     case unreadable
     case untrusted(String)
     case otherCallee
-    /// The request's time is this far in the past or the future.
+    /// The request's timestamp is too far in the past or the future. The value is its distance from the current time.
     case otherTime(milliseconds: Int64)
     case repeated
     case notAccepted(WorkloadName)

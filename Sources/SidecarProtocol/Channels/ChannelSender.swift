@@ -24,7 +24,7 @@ package struct ChannelSender {
     /// The offset of the first unsent byte.
     private var start = 0
     private var isCatchingUp = false
-    /// Missed messages that haven't been reported yet.
+    /// The number of dropped messages that haven't been reported to the subscriber yet.
     private var untold: UInt64 = 0
     package private(set) var sent: UInt64 = 0
     package private(set) var missed: UInt64 = 0
@@ -123,7 +123,7 @@ package struct ChannelReceiver {
     private var wanted: [GlobPattern]
     private var reader = ChannelFrameReader()
     package private(set) var received: UInt64 = 0
-    /// Messages left out by the publisher's sidecar.
+    /// The number of messages that the publisher's sidecar has reported as dropped.
     package private(set) var missed: UInt64 = 0
     /// Messages that the domain's policy denied.
     package private(set) var denied: UInt64 = 0

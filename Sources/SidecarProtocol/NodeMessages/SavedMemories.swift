@@ -1,8 +1,9 @@
-// The records that a node saves about announced instances that have exited, for as long as another host may still consider them alive.
+// The records that a node saves about announced instances that have exited. A record is kept for as long as another host may
+// still consider its instance alive.
 //
 // Each record is a CBOR array with a 4-byte big-endian length prefix, and is appended when an instance exits. Release 0.1.0 wrote
-// a single array with a version number and all records, which can still be read. The first byte distinguishes the formats: an
-// array starts with at least 0x80, and no record's length does.
+// a single array with a version number and all records; that format can still be read. The file's first byte distinguishes the
+// formats: it is at least 0x80 for an array, and less for a length prefix.
 
 import Identity
 import Primitives

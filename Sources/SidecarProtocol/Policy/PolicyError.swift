@@ -24,7 +24,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     /// The issue time is this far in the future, beyond the allowed clock skew.
     case notYetIssued(milliseconds: Int64)
     case olderEpoch(UInt64, held: UInt64)
-    /// Two policies of the same epoch conflict, and only a policy that replaces both is accepted.
+    /// Two different policies have the same epoch (version number). Until a policy replaces both, no other is accepted.
     case frozen(epoch: UInt64)
     case revokedKey(keyID: [UInt8])
     /// The received policy doesn't match the head (epoch and hash) that was requested.
@@ -64,7 +64,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
         }
     }
 
-    /// The description of the errors that depend on the current time or the stored policies.
+    /// The message for those errors that depend on the current time or on the stored policies.
     private var descriptionOfState: String {
         switch self {
         case .notYetIssued(let milliseconds):

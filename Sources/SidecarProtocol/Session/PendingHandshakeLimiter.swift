@@ -171,8 +171,8 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         guard !source.isLoopback else { return true }
         if rates[source] == nil, rates.count >= capacity.sources {
             removeIdleSources(at: now)
-            // If the table is still full, admit the connection. A per-source limit can't stop so many sources, and the slot
-            // limits still apply.
+            // If `rates` is still full, admit the connection without a rate limit. A per-source limit can't stop so many sources,
+            // and the limits on pending connections still apply.
             guard rates.count < capacity.sources else { return true }
         }
         let allowance = TokenBucket(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)

@@ -144,7 +144,7 @@ extension Session {
         case .port(let id, _): return try streamIfOpen(id) == nil ? nil : .control(frame)
         case .accepted(let id), .account(let id, _):
             return try streamIfOpen(id) == nil ? nil : .control(frame)
-        // Report the frame even if its stream has closed, because its descriptor has arrived regardless.
+        // Report the frame even if its stream has closed, because the file descriptor that accompanies the frame has still arrived.
         case .socket(let id):
             _ = try streamIfOpen(id)
             return .control(frame)

@@ -1,19 +1,22 @@
-// The root certificates of a domain, derived from its founding roots and the manager statements that this host has received.
+// The root certificates of a domain. They are derived from its founding roots, and from the manager statements (signed changes to
+// the set of managers) that this host has received.
 //
 // Theory of operation
 //
-//   A statement is valid if its signer is a founding root, or was admitted by a valid statement. The statements of a removed root
-//   stay valid only if its removal lists them. So a removal also undoes what the removed root did unnoticed: a root that a thief
-//   has added is removed with the stolen one. Hosts offer each other all valid statements, and so converge on the same set
-//   regardless of the order of arrival.
+//   A statement is valid if its signer is a founding root, or was admitted by a valid statement. When a root is removed, the
+//   statements that it signed stay valid only if the removal statement lists them. A removal thus also undoes what that root did
+//   unnoticed: if a thief has used a stolen root to add another, both are removed. Hosts offer each other all valid statements,
+//   and so converge on the same set regardless of the order of arrival.
 //
-//   The exception is managers that remove each other. The first removal that a host receives wins on that host, because a removed
-//   root can't counter it. Each side keeps a manager.
+//   Hosts don't converge if managers remove each other. On each host, the removal that arrives first wins, because a removed root
+//   can't counter it. Each group of hosts keeps a manager.
 //
-//   A takeover isn't signed by any root that the domain trusts. Each host decides for itself whether to accept one.
+//   A takeover statement, by which a host makes itself a manager, isn't signed by any root that the domain trusts. Each host
+//   decides for itself whether to accept one.
 //
-//   The roster has to fit into a trust bundle and into a handshake. Once it is full, the earliest removed root is forgotten, with
-//   the keys that it still certified. Hosts replace their certificates before that (`mayDropRemovedRootSoon`).
+//   The roster has to fit into a trust bundle and into a handshake. Once the roster is full, the root that was removed earliest
+//   is dropped, along with the keys that it still certified. Hosts replace their certificates before that
+//   (`mayDropRemovedRootSoon`).
 
 import Primitives
 
@@ -34,7 +37,7 @@ package struct ManagerRoster: Hashable, Sendable {
         ManagerRoster.firstPerSubject(statements.filter { $0.admitsRoot && !isRootRemoved($0.subject) })
     }
 
-    /// The standby statement of each host that may take over as manager.
+    /// For each standby (a host that may take over as manager), the statement that made it one.
     package var standbys: [ManagerStatement] {
         ManagerRoster.firstPerSubject(
             statements.filter {
@@ -46,7 +49,7 @@ package struct ManagerRoster: Hashable, Sendable {
         ManagerRoster.firstPerSubject(statements.filter { $0.kind == .removal })
     }
 
-    /// Whether the root of this key id may sign.
+    /// Returns whether the root certificate with this key ID is known and not removed, and so may sign.
     package func isRootActive(_ root: [UInt8]) -> Bool {
         rootCertificate(withKeyID: root) != nil && !isRootRemoved(root)
     }
@@ -55,13 +58,13 @@ package struct ManagerRoster: Hashable, Sendable {
         statements.contains { $0.kind == .removal && $0.subject == root }
     }
 
-    /// Whether a removed root still certifies this key.
+    /// Returns whether the statement that removed `root` lists `key` among the keys that stay valid.
     package func isKeyStillCertified(_ key: [UInt8], byRemovedRoot root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 
-    /// Returns whether the root was removed and may soon be dropped from the roster, which two more replacements of managers
-    /// could fill.
+    /// Returns whether `root` has been removed, and may soon be dropped from the roster for lack of space. That is the case if
+    /// replacing two more managers could fill the roster.
     package func mayDropRemovedRootSoon(_ root: [UInt8]) -> Bool {
         guard isRootRemoved(root) else { return false }
         // Replacing a manager adds a removal, an admission, and possibly a standby statement.
@@ -70,8 +73,8 @@ package struct ManagerRoster: Hashable, Sendable {
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
     }
 
-    /// Returns whether the root was admitted after the roster's last removal. Guests of the removed manager may not know such a
-    /// root yet.
+    /// Returns whether `root` was admitted after the most recent removal of a manager. Guests of the removed manager may not know
+    /// such a root yet.
     package func isAdmittedAfterLastRemoval(_ root: [UInt8]) -> Bool {
         guard let removal = statements.lastIndex(where: { $0.kind == .removal }),
             let admission = statements.firstIndex(where: { $0.admitsRoot && $0.subject == root })
@@ -102,9 +105,9 @@ package struct ManagerRoster: Hashable, Sendable {
 
     // MARK: Changes
 
-    /// Accepts every offered statement that is valid, regardless of the order in which they are offered.
+    /// Adds every valid statement in `offered` to the roster, regardless of their order.
     ///
-    /// - Parameter accepts: returns whether this host accepts a takeover, given the roster at that point.
+    /// - Parameter accepts: returns whether this host accepts a takeover statement, given the roster as updated so far.
     /// - Returns: the number of accepted statements.
     @discardableResult
     package mutating func acceptValidStatements(
@@ -145,20 +148,21 @@ package struct ManagerRoster: Hashable, Sendable {
         return true
     }
 
-    /// Returns whether the statement is void, because its signer was removed and the removal doesn't list it.
+    /// Returns whether `statement` is invalid because its signer was removed, and the removal doesn't list it as staying valid.
     private func isVoid(_ statement: ManagerStatement) -> Bool {
         statements.contains {
             $0.kind == .removal && $0.subject == statement.signer && !$0.kept.contains(statement.id)
         }
     }
 
-    /// Whether a manager has vouched for the statement by listing it in the removal of its signer.
+    /// Returns whether the signer of `statement` was removed, but the removing manager vouched for the statement by listing it as
+    /// staying valid.
     private func isPreservedByRemoval(_ statement: ManagerStatement) -> Bool {
         isRootRemoved(statement.signer) && !isVoid(statement)
     }
 
-    /// Drops the statements that don't chain back to a founding root or a takeover, so that roots that admit each other are
-    /// dropped together.
+    /// Drops the statements whose chain of signers doesn't lead back to a founding root or a takeover statement. Roots that were
+    /// admitted only by each other are thus dropped together.
     private mutating func dropUnanchoredStatements() {
         var members = Set(founding.map(\.signingKey.keyID) + forgotten)
         var standing: Set<[UInt8]> = []
@@ -190,7 +194,7 @@ package struct ManagerRoster: Hashable, Sendable {
         forgotten = (forgotten + [root]).suffix(Limits.managerForgottenMaximum)
     }
 
-    /// Replaces the founding roots, as one stage of a root rotation. Managers that an outgoing root has admitted remain.
+    /// Replaces the founding roots, as one stage of a root rotation. Managers stay in the roster even if a replaced root admitted them.
     mutating func replaceFoundingRoots(with roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
             dropRootPermanently(root.signingKey.keyID)
@@ -220,7 +224,7 @@ extension ManagerRoster {
 }
 
 extension Limits {
-    /// Invited hosts become managers or standbys until the domain has this many of both together, including its first host.
+    /// An invited host becomes a manager or a standby until managers and standbys total this number, counting the domain's first host.
     package static let managersByInvitation = 5
     /// The maximum number of managers that `mesh hosts promote` allows. Earlier releases read at most eight roots, and one is
     /// reserved for a root rotation.

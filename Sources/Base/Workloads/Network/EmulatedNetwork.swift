@@ -8,8 +8,8 @@ package enum EmulatedNetwork {
 /// The class of an egress destination address. Addresses of the class `never` are refused regardless of the allowlist. Those of
 /// the class `inward` are refused unless the configuration lists them explicitly.
 package enum EgressAddressClass: Hashable, Sendable {
-    /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses, which through libslirp could reach the host itself or
-    /// belong to the mesh.
+    /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses. These either belong to the mesh, or could reach the
+    /// host itself through libslirp.
     case never
     /// Private, shared and link-local ranges. Cloud metadata services are link-local.
     case inward

@@ -10,7 +10,7 @@ package struct AvailabilityBudget: Hashable, Sendable {
     }
 
     package var amount: Amount
-    /// Whether `amount` counts the instances that may be unavailable, rather than those that must be ready.
+    /// If true, `amount` is how many instances may be unavailable. If false, it is how many must be ready.
     package var isMissing = false
     /// The group of workloads in the same namespace that share this budget; empty if it isn't shared.
     package var group = ""

@@ -25,7 +25,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var restart = WorkloadSpec.RestartPolicy.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
     @Boxed package var image = ImageSettings()
-    /// The user in the program's own image that it runs as.
+    /// The user that the program runs as, in the program's own image.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [ProgramDependency] = []
     /// Whether the program only supports the others, and stops when they exit.
@@ -58,7 +58,8 @@ extension WorkloadConfiguration {
         return own
     }
 
-    /// The first program, whose image provides the workload's files, if every program has an image and the workload itself has none.
+    /// The first program, if the workload has no image and every program has one; otherwise nil. That program's image provides
+    /// the workload's files.
     package var primaryProgram: WorkloadProgram? {
         image.name.isEmpty && programs.allSatisfy(\.hasImage) ? programs.first : nil
     }
@@ -75,7 +76,7 @@ extension WorkloadProgram {
             .text(name), .texts(command), .texts(environment),
             directory.map { .text($0) } ?? .null, .text(restart.rawValue),
         ]
-        // Fields that earlier versions don't know are written only when they are in use.
+        // Write the following fields only if the program uses them, because earlier versions don't know them.
         let isChecked = health != nil || readiness != nil
         if hasImage || !needs.isEmpty || isHelper || isChecked {
             parts += [

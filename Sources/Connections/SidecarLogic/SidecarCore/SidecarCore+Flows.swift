@@ -28,8 +28,8 @@ extension SidecarCore {
     mutating func routeOutboundFlow(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
-        // Two kinds of flows are exempt from the limit on waiting flows. Flows from published ports have their own limit, and
-        // flows from the HTTP process serve a connection that is already open.
+        // Limit the flows that wait for an instance of the callee, with two exemptions. Flows from published ports have their own
+        // limit, and flows from the HTTP process serve a connection that is already open.
         guard
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
@@ -41,7 +41,8 @@ extension SidecarCore {
         assignFlowToInstance(id)
     }
 
-    /// Whether discovery is over and the callee has at least as many sessions as announced instances.
+    /// Returns whether discovery of the callee's instances has finished, and this sidecar has at least as many sessions with the
+    /// callee as it has announced instances.
     private func isFullyConnected(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
@@ -61,8 +62,8 @@ extension SidecarCore {
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         trackFlowStart(id, link)
         startAcceptTimer(of: id, flow.port)
-        // Start the answer timer even if the callee has only one instance. If that instance doesn't answer, an instance that
-        // appears later is then preferred immediately.
+        // Time the callee's answer even if the callee has only one instance. If that instance doesn't answer, any instance that
+        // appears later is preferred immediately.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpenRequest(port: flow.port, sourcePort: flow.source.port)
         if flow.publication != nil, ingressPath(of: flow).isOutside { open.client = flow.source }
@@ -75,8 +76,8 @@ extension SidecarCore {
         effects.append(.offerStream(id, link, open, permit))
     }
 
-    /// Sets the timeout for accepting a flow. A TCP flow waits as long as the kernel would for a program with a full backlog;
-    /// lease expiry detects a dead session sooner.
+    /// Sets the timeout for a flow to be accepted. A TCP flow waits as long as the kernel would wait for a program with a full
+    /// listen backlog. A dead session is detected sooner, when its lease expires.
     private mutating func startAcceptTimer(of id: FlowHandle, _ port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
@@ -153,7 +154,8 @@ extension SidecarCore {
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
-    /// Closes an inbound UDP association on a replaced session when its caller reuses the same source port on the new session.
+    /// Closes the inbound UDP association from `source` to `port` on a session that has been replaced. Called when the caller
+    /// reuses that source port on the new session.
     private mutating func closeStaleUDPAssociation(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
@@ -168,7 +170,7 @@ extension SidecarCore {
     ) {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
-        // Send the current per-port verdicts, because the peer may have opened the flow without waiting for them.
+        // Tell the peer which ports it may currently call, because it may have opened the flow without waiting for these verdicts.
         sendVerdicts(on: link)
     }
 
@@ -195,7 +197,7 @@ extension SidecarCore {
     /// Whether the program refused the port, or hasn't opened it in time.
     package func isPortDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
-    /// Probes the ports that are down or starting and that a caller has asked about.
+    /// Probes each port that is down or still starting, provided that a caller has asked about that port.
     mutating func probeClosedPorts() {
         for port in downPorts.union(startingPorts.keys).sorted() { handleProbeTimer(port) }
     }
@@ -255,7 +257,8 @@ extension SidecarCore {
             balancing.connections[id] = nil
             return
         }
-        // Reset the stream here if the peer hasn't accepted the flow yet. The I/O layer hasn't attached such a flow to its stream.
+        // If the peer hasn't accepted the flow yet, the core must reset the stream, because the I/O layer hasn't attached the
+        // flow to it.
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }

@@ -2,19 +2,19 @@
 //
 // Theory of operation
 //
-//   Replicas are instances of one identity whose certificates have the `replica` right for the same group.
-//   They announce themselves on the workload's state topic and form a full mesh. The lower instance ID dials;
-//   the other dials only after a timeout.
+//   Replicas are instances of one identity whose certificates have the `replica` right for the same group. They announce
+//   themselves on the workload's state topic, and each connects to all others. In each pair, the replica with the lower instance
+//   ID dials; the other dials only after a timeout.
 //
-//   Replication needs a permit, as a flow does: valid certificates and rights at both ends, matching policy
-//   heads and a lease. It is reauthorized together with the flows. After simultaneous dials, either session
-//   may carry messages until the retired one closes.
+//   Replication needs a permit, as a flow does. The permit requires valid certificates and rights at both ends, matching policy
+//   heads (versions) and a lease, and is reauthorized together with the flows. If both replicas dial at once, either session may
+//   carry messages until the one that was replaced closes.
 //
-//   A replica is reachable if it has a session with a permit; its announcement is needed only to dial it.
-//   When the state store starts, it is notified of all replicas that are already reachable.
+//   A replica is reachable if it has a session with a permit; its announcement is needed only to dial it. When the state store
+//   starts, it is notified of all replicas that are already reachable.
 //
-//   A vanished replica stays announced for some minutes, and is redialled with backoff. At the limits on
-//   sessions and announcements, new replicas displace unresponsive ones.
+//   A replica that has vanished stays announced for some minutes, and is redialled with backoff. When the limit on sessions or
+//   announcements is reached, new replicas displace unresponsive ones.
 
 import Identity
 import Primitives
@@ -29,7 +29,7 @@ extension SidecarCore {
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
         var failures: UInt64 = 0
-        /// The number of extra dials started alongside the existing session since the replica's last message.
+        /// How often the replica has been dialled, despite having a session, since its last message arrived.
         var parallelDials: UInt64 = 0
         var unreachableSince: MonotonicTime?
         /// Whether the dial is queued because of the session limit.
@@ -56,7 +56,7 @@ extension SidecarCore {
             provider.certificate.contents.replica?.group == credential?.certificate.contents.replica?.group
         else { return }
         let known = replicas[id]?.provider.announcement
-        // A repeated announcement isn't an update, and doesn't extend its lifetime.
+        // Ignore a repeated or outdated announcement. Repeating an announcement doesn't extend its lifetime.
         if let known, known == provider.announcement || known.supersedes(provider.announcement) { return }
         if known == nil { makeRoomForReplica() }
         replicas[id, default: Replica(provider: provider)].provider = provider
@@ -133,7 +133,7 @@ extension SidecarCore {
         }
     }
 
-    /// Revokes the replication permit of a link that is being removed, and schedules a redial.
+    /// Handles a connection that is being removed: revokes its permit to replicate, and schedules a redial of its replica.
     mutating func handleReplicaLinkClosed(_ id: LinkID) {
         retrySubscriberDial(on: id)
         links[id]?.replicaPermit?.revoke()
@@ -146,7 +146,8 @@ extension SidecarCore {
         let unreachableSince = replica.unreachableSince ?? now.monotonic
         replica.unreachableSince = unreachableSince
         replicas[peer] = replica
-        // Scale the redial delay with the length of the outage. A replica is then found again within a fraction of that time.
+        // Let the cap on the redial delay grow with the outage. A replica that returns is then found within a fraction of the
+        // outage's length.
         let timeout = min((now.monotonic - unreachableSince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
@@ -177,7 +178,8 @@ extension SidecarCore {
         links.keys.filter { replicaID(on: $0) == peer }.sorted()
     }
 
-    /// Reauthorizes replication on all sessions, reports changes in reachability, and retries the channel subscribers.
+    /// Reauthorizes replication on all sessions, and reports which replicas have become reachable or unreachable. Also retries
+    /// connecting to the subscribers of this workload's pub/sub channels.
     mutating func reauthorizeReplicas() {
         connectToSubscribers()
         guard isReplica else { return }
@@ -196,8 +198,9 @@ extension SidecarCore {
         updateReachableReplicas()
     }
 
-    /// Reauthorizes replication after a HEAD frame, which reports the peer's policy version. If that session is still allowed, no
-    /// other is checked. Each session receives the frame every few seconds, so checking all would take quadratic time.
+    /// Reauthorizes replication after session `id` has received a HEAD frame, which reports the peer's policy version. If that
+    /// session is still allowed, the other sessions aren't checked. Each session receives the frame every few seconds, so
+    /// checking all of them each time would take quadratic time.
     mutating func reauthorizeReplicas(afterHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
@@ -301,7 +304,7 @@ extension Authorizer {
 }
 
 extension Limits {
-    /// The maximum number of connected replicas: one on each other host of a domain.
+    /// The maximum number of connected replicas, which allows for a replica on every other host of a domain.
     package static let replicaPeersMaximum = registeredHostsMaximum - 1
     /// The maximum number of stored replica announcements, including those of vanished replicas.
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum

@@ -48,8 +48,8 @@ extension StackGate {
             switch effect {
             case .input(let flow): effects.append(.inject(frame, flow))
             case .hearSidecar:
-                // Restore the earlier fragments, because the last fragment is processed again after the sidecar's pending
-                // messages have been read.
+                // The last fragment will be processed again after the sidecar's pending messages have been read, so put the
+                // earlier fragments back.
                 fragments.undoReassembly(datagram, without: last)
                 effects.append(effect)
             default: effects.append(effect)
@@ -90,6 +90,6 @@ extension StackFlow {
         StackFlow(flowProtocol, sourcePort: sourcePort, destination: IPv4Endpoint(destination.address, port))
     }
 
-    /// The key that represents all flows from this source port to this destination host.
+    /// This flow with destination port 0, used as the key for all flows from this source port to this destination host.
     var toAnyPort: StackFlow { withDestinationPort(0) }
 }

@@ -1,9 +1,9 @@
 // Tracks how TCP connections close, and frees libslirp's state for finished connections.
 //
 // The side that closes first normally keeps the connection in TIME-WAIT (RFC 9293 §3.6.1), so that a late segment can't reach the
-// next connection with the same addresses. libslirp does so for ten seconds, holding two buffers of 128 KiB, and each such
-// connection slows its lookup of the others. A TAP device delivers each frame once and in order, so no segment can be late. The
-// gate therefore sends libslirp a reset on the workload's behalf, which frees the connection.
+// next connection with the same addresses. libslirp stays in TIME-WAIT for ten seconds. Meanwhile the connection holds two
+// buffers of 128 KiB, and slows the lookup of other connections. The wait is needless here, because a TAP device delivers each
+// frame once and in order. `StackGate` therefore sends libslirp a reset on the workload's behalf, which frees the connection.
 
 import Workloads
 
@@ -14,7 +14,7 @@ struct TCPSequenceState: Sendable {
     private(set) var stackNext: UInt32 = 0
     /// The workload's latest acknowledgement number.
     private(set) var workloadExpects: UInt32?
-    /// libslirp's latest acknowledgement number, followed by the window that each side last advertised.
+    /// libslirp's latest acknowledgement number. The next two properties hold the window that each side last advertised.
     private(set) var stackExpects: UInt32?
     private(set) var workloadWindow: UInt16 = 0
     private(set) var stackWindow: UInt16 = 0
@@ -87,9 +87,9 @@ extension UInt32 {
 extension StackGate {
     /// Resets a connection in both the workload's kernel and libslirp.
     ///
-    /// The kernel accepts a RST only at the sequence number that it expects (RFC 5961 §3.2). If its buffer is full, it drops
-    /// libslirp's last data and silently ignores a RST that follows it. A second RST is therefore sent at the workload's last
-    /// acknowledgement number.
+    /// The kernel accepts a RST only at the sequence number that it expects (RFC 5961 §3.2). If the kernel's buffer is full, it
+    /// drops libslirp's last data, and so silently ignores a RST numbered after that data. A second RST is therefore sent at the
+    /// workload's last acknowledgement number.
     func resetBothEnds(of tuple: FourTuple, _ numbers: TCPSequenceState, effects: inout [Effect]) {
         var sequences: [UInt32] = [numbers.stackNext]
         if let expected = numbers.workloadExpects, expected != numbers.stackNext {

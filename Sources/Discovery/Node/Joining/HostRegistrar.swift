@@ -1,5 +1,5 @@
-// Handles the issuer's requests about other hosts: admits them according to this manager's register on disk, and renews their
-// certificates.
+// Handles requests to the issuer that concern other hosts. Admits hosts according to this manager's on-disk register of hosts and
+// invitations, and renews the hosts' certificates.
 
 import Glibc
 import Identity
@@ -74,8 +74,8 @@ struct HostRegistrar {
         case .end(let roots, let host, let keys):
             try managers.removeRoots(roots, of: host, keeping: keys, domain)
         case .renew(let request, let shown):
-            // A host that isn't a manager ignores the request. The requester asks all its neighbours, because it doesn't know
-            // which will answer.
+            // A host that isn't a manager ignores the renewal request. The requesting host sends it to all its neighbours,
+            // because it doesn't know which of them will answer.
             guard let signer = HostCertificateSigner(domain, at: now.wall) else { break }
             return try handleRenewalRequest(
                 request, presented: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes,
@@ -154,7 +154,7 @@ struct HostRegistrar {
                 bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
                 discoveryKey: domain.discoveryKey,
                 issuer: try signer.signIssuerCertificate(host))
-            // Save the register before responding, so that the next issuer knows every host that has a certificate.
+            // Save the register before responding, so that the issuer still knows every host that has a certificate after a restart.
             try save(register, at: now)
             return .admitted(
                 .admitted(grant, by: own, manages: host.mayManage), isLast: register.isInvitationUsedUp(proof)
@@ -177,10 +177,10 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Returns the host names in the node's known-hosts file, whichever manager admitted the hosts. Returns none if that file
-    /// can't be read.
+    /// Returns the host names in the node's known-hosts file, including hosts that other managers admitted. Returns an empty
+    /// array if the file can't be read.
     ///
-    /// - Parameter isLeftOut: returns whether to omit the host whose issuer has this key ID.
+    /// - Parameter isLeftOut: takes the key ID of a host's issuer, and returns whether to omit that host.
     private func knownHostNames(_ domain: IssuerKeyMaterial, excluding isLeftOut: ([UInt8]) -> Bool)
         -> [String]
     {
@@ -227,8 +227,8 @@ struct HostRegistrar {
             ? .certificate(try signer.signOperatingCertificate(request).encoded) : .done
     }
 
-    /// Throws if any of the keys is revoked. The register can't be relied on, because it still lists hosts that another manager
-    /// has removed.
+    /// Throws if any of the keys is revoked. Checking this manager's register of hosts isn't enough, because it still lists hosts
+    /// that another manager has removed.
     private static func checkNotRevoked(_ keys: [SigningPublicKey], _ revokes: ([UInt8]) -> Bool)
         throws(JoinRefusal)
     {
@@ -237,9 +237,9 @@ struct HostRegistrar {
 
     // MARK: This host's own keys
 
-    /// Obtains this host's operator and policy key certificates, or returns a request to send to another manager. The domain's
-    /// first host signs its own certificates as soon as there are other hosts. Other managers ask first, because hosts of earlier
-    /// releases know only the first host's root.
+    /// Obtains the certificates for this host's operator key and policy key, or returns a request to send to another manager. The
+    /// domain's first host signs these certificates itself as soon as there are other hosts. Any other manager first asks for
+    /// them, because hosts of earlier releases know only the first host's root.
     ///
     /// - Parameter isUrgent: whether a manager signs its own certificates immediately instead of waiting for another manager.
     private mutating func obtainOperatingCertificates(
@@ -264,8 +264,9 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Returns a renewal request if the issuer certificate is due for renewal, and `.done` otherwise or on a guest or the first
-    /// host. A manager that gets no response renews its own certificate (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
+    /// Returns a renewal request if the issuer certificate is due for renewal. Returns `.done` if it isn't, or if this is a guest
+    /// or the domain's first host. A manager whose request gets no response renews the certificate itself
+    /// (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
     private func issuerRenewalRequest(of domain: IssuerKeyMaterial, at now: WallTime) -> HostAdminReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
@@ -307,7 +308,8 @@ struct HostRegistrar {
             let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
             if let bytes { try register.loadInvitations(bytes, bootID: Now.boot, at: now) }
         } catch {
-            // Continue without the invitations, because join tokens can be recreated and the joined hosts matter more.
+            // Continue without the unreadable invitations. Their join tokens can be recreated, and the list of joined hosts
+            // matters more.
             NodeProgram.writeLogLine(
                 "cannot read \(invitationsPath), so its join tokens are no longer valid: \(error)")
         }

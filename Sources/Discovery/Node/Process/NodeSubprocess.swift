@@ -20,8 +20,8 @@ enum NodeSubprocess {
         var start = ChildProcess(
             ["mesh-node", name], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
         if let log { start.descriptors.append(.copy(log, to: STDERR_FILENO)) }
-        // Copy the descriptors to unused numbers first, so that they don't overwrite each other. Use the lowest such numbers, in
-        // case the open file limit is low.
+        // Copy the descriptors to temporary, unused numbers first, so that moving one to its final number can't overwrite
+        // another. Keep the temporary numbers as low as possible, in case the open file limit is low.
         let top = (descriptors + [firstDescriptor + Int32(descriptors.count)]).max()! + 1
         let apart = descriptors.indices.map { top + Int32($0) }
         start.descriptors += zip(descriptors, apart).map { .copy($0, to: $1) }
@@ -34,8 +34,8 @@ enum NodeSubprocess {
         return processID
     }
 
-    /// Closes all descriptors above those that were deliberately passed to this child process. Exec leaves the node's descriptors
-    /// open unless they are close-on-exec.
+    /// Closes every descriptor whose number is above those deliberately passed to this child process. The child has also
+    /// inherited any of the node's descriptors that aren't close-on-exec.
     ///
     /// - Parameter count: the maximum number of descriptors passed to the child.
     static func closeInheritedDescriptors(keeping count: Int32) throws(SystemError) {

@@ -1,5 +1,6 @@
-// Runs ssh for `mesh exec` with an `PeekedStandardInput`. ssh would consume all of standard input, so it gets a pipe instead. The remote
-// `mesh` reports the program's first read with a marker on standard error.
+// Runs ssh for `mesh exec` with a `PeekedStandardInput`, which consumes input only once the program reads. ssh would consume all
+// of standard input, so ssh gets a pipe instead. The remote `mesh` reports the program's first read by writing a marker to
+// standard error.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +13,7 @@ package struct PeekedInputSSHSession {
     private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
     /// Buffered error output that may be the start of a marker.
     private var held: [UInt8] = []
-    /// Whether the remote `mesh` supports offered input. An earlier release doesn't, and ignores the input.
+    /// Whether the remote `mesh` supports `PeekedStandardInput`. An earlier release doesn't, and ignores the input.
     package private(set) var isSupported: Bool = false
 
     package init(_ offer: PeekedStandardInput) { self.offer = offer }

@@ -118,7 +118,7 @@ extension PodReader {
             }
             return .files(files, name: "pod-\(podName)-\(name)")
         }
-        // Don't report unsupported volume types here, because their rows in the field table reject them.
+        // Don't report an unsupported volume type here, because the table of manifest fields already rejects it.
         return item.entries.count > 1 ? .none : .shared(scratchVolumeName(name), 0)
     }
 
@@ -158,7 +158,8 @@ extension PodReader {
     ) throws(FileNote) -> PodVolume {
         var files: [PodFile] = []
         for (kind, source) in sources { files += try selectedFiles(kind, source) }
-        // Use a Pod-specific name for a subset of the keys, because other Pods may select different keys of the same object.
+        // If `items` selects a subset of the keys, include the Pod in the volume's name. Other Pods may select different keys of
+        // the same ConfigMap or Secret.
         let isWhole = sources.allSatisfy { $0.1["items"] == nil }
         return .files(files, name: isWhole ? name : "pod-\(podName)-\(name)")
     }
@@ -266,7 +267,7 @@ extension PodReader {
                 addFinding(difference, line: item.line)
             }
             if case .shared(let name, _) = volume {
-                // Containers that mount the same part of the volume share its files.
+                // Containers that mount the same `subPath` of the volume share the files in it.
                 mounted.sharing = try self.validatedVolumeName(part.isEmpty ? name : "\(name)/\(part)", item)
                 mounted.isReadOnly = isReadOnly
             }
@@ -307,7 +308,7 @@ extension PodReader {
         }
     }
 
-    /// Creates a volume from one or more files whose contents are in the manifests.
+    /// Adds a volume of files whose contents come from the manifests, and returns its mount source. `part` is the mount's `subPath`.
     private mutating func addFileVolume(
         _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> Volume.Source {

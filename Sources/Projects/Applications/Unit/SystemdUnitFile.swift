@@ -15,7 +15,7 @@ package struct SystemdUnitFile {
 
     package private(set) var entries: [Entry] = []
     private var lineCount = 0
-    /// Drop-ins, and the number of lines before each.
+    /// Each drop-in file, with the total number of lines in the files that precede it.
     private var dropIns: [(file: String, linesBefore: Int)] = []
 
     package init() {}
@@ -74,7 +74,8 @@ package struct SystemdUnitFile {
         return text
     }
 
-    /// Returns `note` with its combined line number mapped to the drop-in file and the line within it, if it refers to a drop-in.
+    /// Converts the line number of `note`, which counts across all files, to a drop-in file and a line within that file. Returns
+    /// `note` unchanged if it refers to the unit file itself.
     func resolvingLocation(_ note: FileNote) -> FileNote {
         guard let dropIn = dropIns.last(where: { $0.linesBefore < note.line }) else { return note }
         return FileNote(note.line - dropIn.linesBefore, note.error, file: dropIn.file)

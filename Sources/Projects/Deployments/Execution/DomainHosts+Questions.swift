@@ -26,7 +26,8 @@ extension DomainHosts {
             if try placedWorkloads().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
-            // Other hosts are up. If they still haven't appeared after the timeout, assume that they don't take part in scheduling.
+            // Other hosts are up, but haven't appeared in the replicated host state. After the timeout, assume that they don't
+            // take part in scheduling.
             return MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.meetingMilliseconds
                 ? true : nil
         }
@@ -38,14 +39,15 @@ extension DomainHosts {
         try hosts.waitUntilSynced()
         try hosts.waitForNewHosts()
         guard try hosts.hasCompleteDomainView() else { return nil }
-        // Include the hosts' assignments, because a host status may arrive before the deployment orders do.
+        // Include the workloads that hosts report as assigned to them, because a host's status may arrive before the deployment
+        // orders do.
         let assigned: [WorkloadName] = try hosts.allHosts().flatMap {
             $0.hostStatus.assignments.keys.map(\.workload)
         }
         return Set(try hosts.placedWorkloads().works.map(\.workload) + assigned)
     }
 
-    /// Returns whether any of these workloads is ordered to run, on this host or in its domain.
+    /// Returns whether any of these workloads is deployed and should be running, on this host or in its domain.
     package static func isAnyOrderedToRun(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws
         -> Bool
     {

@@ -14,7 +14,7 @@ package enum HiddenImageVolumeWarnings {
                 let before = former.configurationWithoutPeers, mounts != before.images.flatMap(\.volumes)
             else { return [] }
             let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []
-            // Don't warn if the same volume is now mounted explicitly by name, because its data stays visible.
+            // Don't warn about an image's volume that the new config mounts by name at the same path, because its data stays visible.
             var unstated: WorkloadSpec = former
             unstated.mounts = former.mounts.filter { mount in
                 !mount.isBackedByImplicitVolume

@@ -9,10 +9,11 @@ extension WorkloadSpec {
         MountRoles.relativePath(MountRoles.absolutePath(path, in: directory), to: sourceDirectory)
     }
 
-    /// Returns whether this spec's bind mount `own` corresponds to `path` in the project directory `project`, which may be
-    /// another checkout.
+    /// Returns whether `own`, the path of one of this spec's bind mounts, corresponds to `path` in the project directory
+    /// `project`. That directory may be another checkout of the project.
     package func isSameBind(_ own: String, as path: String, in project: String) -> Bool {
-        // Compare volume names, because a deployment order may keep the paths of an earlier checkout (see `keepDeployedPaths`).
+        // Compare volume names as well as paths, because a deployment order may still have the paths of an earlier checkout of
+        // the project (see `keepDeployedPaths`).
         let isSameData: Bool = mounts.contains { mount in
             mount.path == own && path.hasSuffix(mount.subpath)
                 && mount.volume

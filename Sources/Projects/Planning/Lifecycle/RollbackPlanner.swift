@@ -19,7 +19,9 @@ struct RollbackPlanner {
         self.scope = scope
     }
 
-    /// - Parameter grouped: workloads selected by a file or a pattern, for which a missing earlier version is not an error.
+    /// Plans the rollback of each workload in `names` to its earlier version.
+    ///
+    /// - Parameter grouped: the workloads selected by a file or a pattern. For these, having no earlier version isn't an error.
     func plan(_ names: [WorkloadName], grouped: Set<WorkloadName>) throws(PlanRefusal) {
         let current: [WorkloadSpec] = StartDependency.sorted(
             names.compactMap { draft.spec(of: $0, in: scope) }
@@ -45,8 +47,8 @@ struct RollbackPlanner {
         for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
     }
 
-    /// Returns the earlier specs, adjusted to replace the later ones: they inherit the current mount roles and the current home
-    /// hosts of their data.
+    /// Returns the earlier spec of each pair, adjusted to replace the later one. An earlier spec inherits the current mount
+    /// roles, and the home hosts that currently store its data.
     func rollbackSpecs(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(PlanRefusal)
         -> [WorkloadSpec]
     {

@@ -1,5 +1,6 @@
-// A manager's entry in the domain's store: the public key to which others encrypt data for it, and its own alert settings and
-// ledger, encrypted for the other managers. A manager is any host whose operator key covers all workload names.
+// A manager's record in the domain's store. The record contains the public key to which others encrypt data for this manager. It
+// also contains the manager's alert settings and alert ledger, encrypted for the other managers. Here, a manager is any host
+// whose operator key covers all workload names.
 //
 //     [ [body, signature], certificate ]
 //
@@ -14,7 +15,7 @@ package struct ManagerAlertRecord: Hashable, Sendable {
     package static let keyPrefix = "manager:"
 
     package let host: String
-    /// A number that increases with each record that the host writes.
+    /// The record's version number, which increases each time that the host writes its record.
     package let revision: UInt64
     package let sealKey: X25519PublicKey
     package let certificate: Certificate
@@ -58,7 +59,7 @@ package struct ManagerAlertRecord: Hashable, Sendable {
     }
 }
 
-/// This host's operator key, if it covers all workload names and so makes the host a manager.
+/// The operator key of this host as a manager. A host counts as a manager if its operator key covers all workload names.
 package struct ManagerSigningKey: Sendable {
     fileprivate let key: SigningKeyPair
     package let certificate: Certificate

@@ -24,7 +24,7 @@ struct PreLaunchSetupExecutor {
         for limit in preparation.limits {
             var value = rlimit(rlim_cur: rlim_t(limit.soft), rlim_max: rlim_t(limit.hard))
             guard setrlimit(__rlimit_resource_t(limit.resource), &value) < 0 else { continue }
-            // If only root could raise the limit that far, use the highest value allowed.
+            // Setting the limit failed. In case only root may raise it that far, cap the values at the current hard limit and retry.
             var old = rlimit()
             getrlimit(__rlimit_resource_t(limit.resource), &old)
             value.rlim_cur = min(value.rlim_cur, old.rlim_max)
@@ -66,8 +66,8 @@ struct PreLaunchSetupExecutor {
     /// The names of the helper processes that a launcher starts before its program.
     private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap"]
 
-    /// Returns whether a launcher's program has started: whether its init (a fork of the launcher) has a child that has executed
-    /// a program.
+    /// Returns whether a launcher's program has started. That is the case if the launcher's init process (a fork of the launcher)
+    /// has a child that has called exec.
     static func hasProgramStarted(underProcess process: pid_t, isLauncher: Bool = true) -> Bool {
         children(of: process).contains { child, name in
             name == "mesh-launch" || isLauncher && name == "init"
@@ -83,7 +83,7 @@ struct PreLaunchSetupExecutor {
         return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
 
-    /// Returns whether a program that had started has exited, so that its launcher is only cleaning up.
+    /// Returns whether the launcher's program, which must already have started, has exited. The launcher is then only cleaning up.
     static func hasProgramExited(underLauncher launcher: pid_t) -> Bool {
         !children(of: launcher).contains { child, name in
             (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty

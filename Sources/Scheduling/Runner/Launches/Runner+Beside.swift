@@ -9,9 +9,10 @@ import Primitives
 import Workloads
 
 extension Runner {
-    /// Frees a slot for a new version by moving its instance to a spare slot, if that instance may keep serving meanwhile.
+    /// Frees `slot` for a new version by moving the old instance to a spare slot, provided that the old instance may keep serving
+    /// while the new one starts.
     ///
-    /// - Returns: true only for a rollback, in which the still running old instance was moved back into the slot.
+    /// - Returns: true only for a rollback, in which the old instance is still running and was moved back into `slot`.
     func vacateSlotOrRollBack(
         _ slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
         _ placing: PlacementContext,
@@ -47,13 +48,13 @@ extension Runner {
     private func mayRunConcurrently(_ new: WorkloadSpec, with old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
-        // A program outside an image may need exclusive use of any host file. Run two versions together only if the disruption
-        // budget allows no downtime.
+        // A program that runs without an image may need exclusive use of any host file. In that case, run both versions together
+        // only if the availability budget allows no downtime.
         if old.imageNames.isEmpty || !old.programs.isEmpty {
             return new.placement.budget?.maximumUnavailable(of: 1) == 0
         }
-        // Require different images, because with the same image the new instance would take over the files that the old one has
-        // changed.
+        // Require the two versions to have different images. With the same image, the new instance would take over the files that
+        // the old instance has changed.
         let next = Set(new.imageNames.compactMap { new.storedImage($0, paths)?.digest ?? new.images[$0] })
         return old.imageNames.allSatisfy { name in
             old.storedImage(name, paths).map { !next.contains($0.digest) } ?? false

@@ -1,7 +1,7 @@
-// Handles the requests of an upgrade on this host.
+// Handles the requests that upgrade this host.
 //
-// The work is done by a process in its own session, because an upgrade closes the connection that requested it. That process
-// holds a lock and appends its reports to a file, from which a later connection resumes reading.
+// An upgrade closes the connection that requested it, so a separate process in its own session does the work. That process holds
+// a lock, and appends its progress reports to a file. A later connection resumes reading the reports from that file.
 
 import Glibc
 import HostClient

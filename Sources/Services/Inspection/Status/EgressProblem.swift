@@ -1,4 +1,4 @@
-// Lines of `egress` that can't work on this host, for `mesh check` and `mesh why`.
+// Finds the entries of the `egress` config key that can't work on this host, for `mesh check` and `mesh why`.
 
 import HostSupport
 import Identity

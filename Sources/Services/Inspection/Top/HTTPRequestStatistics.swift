@@ -1,6 +1,6 @@
 import HostSupport
 
-/// The HTTP requests of one caller under one rule, read from a sidecar's metrics.
+/// Statistics of the HTTP requests from one caller that matched one rule, read from a sidecar's metrics.
 struct HTTPRequestStatistics: Equatable {
     struct Key: Hashable {
         let caller: String

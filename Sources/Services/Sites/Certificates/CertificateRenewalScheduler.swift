@@ -1,9 +1,9 @@
 // Decides which host generates the keys and orders the certificates that are due.
 //
-// The reachable hosts that are able to do so take turns in name order. The turn advances after each failure, and after five
-// minutes without progress. Before it acts, a host exchanges records with all others, because they may already have the
-// certificate, and they need the account to answer the challenge. If two hosts act concurrently, the only cost is a redundant
-// certificate.
+// The hosts that are reachable and capable of the task take turns in name order. The turn advances after each failure, and after
+// five minutes without progress. Before acting, a host exchanges its credential records with all other hosts: they may already
+// have the certificate, and they need the ACME account to answer the challenge. If two hosts act concurrently, the only cost is a
+// redundant certificate.
 
 import AgentLogic
 import HostSupport
@@ -31,15 +31,17 @@ package struct CertificateRenewalScheduler {
     private static let jobsMaximum = 2
 
     private var jobs: [String: SiteBackgroundJob] = [:]
-    /// The combined digest of the sites and records, and the time since which a task has been due for that digest.
+    /// The combined digest of the sites and credential records, and the time since which a task has been due without that digest
+    /// changing.
     private var waiting: (digest: String, since: Int)?
-    /// The start time of the last round of record exchanges before a task. `subject` identifies the sites and the account that
-    /// the round distributed.
+    /// When this host last started exchanging credential records with the other hosts before a task. `subject` identifies the
+    /// sites and the ACME account that the exchange distributed.
     private var round: (subject: String, time: Int)?
     private var pausesUntil = 0
     /// The reason why a due task can't be performed.
     private(set) var problem: CommandError?
-    /// The last time a host was removed from the domain. An older account key is replaced, because the removed host knows it.
+    /// The last time that a host was removed from the domain. An ACME account key from before that time is replaced, because the
+    /// removed host knows the key.
     var lastRemoval = 0
 
     var isBusy: Bool { !jobs.isEmpty }
@@ -52,7 +54,7 @@ package struct CertificateRenewalScheduler {
         for (id, job) in jobs {
             guard let result = job.resultIfFinished() else { continue }
             jobs[id] = nil
-            // Pause if the job couldn't even record its failure, as on a full disk, because the authority rate-limits attempts.
+            // Pause if the job couldn't even record its failure, as on a full disk. The certificate authority rate-limits attempts.
             if case .failure(let error) = result {
                 problem = error
                 pausesUntil = now + CertificateRenewalScheduler.turnMilliseconds
@@ -99,7 +101,8 @@ package struct CertificateRenewalScheduler {
             var able = hosts
             var turn = waited / CertificateRenewalScheduler.turnMilliseconds
             if case .order(let order) = task {
-                // Only this host can order for a locally deployed site, because other hosts don't know the site.
+                // If a site is deployed only on this host, no other host can order its certificate, because the others don't know
+                // the site.
                 let isShared = plan.byName[order.name]?.first?.scope == .domain
                 able = hosts.filter { $1.hasLego && (isShared || $0 == host.name) }
                 turn += order.lastFailure(in: store)?.failures ?? 0
@@ -114,7 +117,8 @@ package struct CertificateRenewalScheduler {
             return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
         }
         if peers.haveExchanged(at: now) { problem = lack }
-        // If it's another host's turn, wait 15 seconds, and then exchange records in case this host missed the result.
+        // If it's another host's turn, wait 15 seconds. Then exchange credential records, in case this host has missed that
+        // host's result.
         guard !own.isEmpty || waited > 15_000 && lack == nil else { return }
         let subject = "\(sites) \(store[.account]?.rank ?? 0)"
         if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {

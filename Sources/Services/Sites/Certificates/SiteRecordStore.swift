@@ -39,7 +39,8 @@ package final class SiteRecordStore {
         records[SiteCredentialRecord.id(kind, name)]
     }
 
-    /// Returns the last attempt to obtain a certificate for `name`, or nil if a certificate has been obtained since.
+    /// Returns the record of the last attempt to obtain a certificate for `name`, or nil if a certificate was obtained after that
+    /// attempt.
     func lastOrderAttempt(for name: String) -> SiteCredentialRecord? {
         self[.attempt, name].flatMap { $0.rank > self[.certificate, name]?.rank ?? 0 ? $0 : nil }
     }
@@ -49,7 +50,7 @@ package final class SiteRecordStore {
         String(records.values.reduce(UInt64(0)) { $1.kind == .attempt ? $0 : $0 &+ $1.rank }, radix: 16)
     }
 
-    /// A stamp that changes whenever this host creates a record, which must then be sent to the other hosts.
+    /// A value that changes whenever this host creates a record. A change means that there is a record to send to the other hosts.
     var localChangeStamp: [Int] { SiteRecordStore.changeStamp(directory + "/changed") }
 
     func reload() {
@@ -70,7 +71,7 @@ package final class SiteRecordStore {
         }
     }
 
-    /// Stores each offered record whose rank is higher than that of the local record.
+    /// Stores each record in `offered` whose `rank` (precedence) is higher than that of the stored record of the same kind and name.
     func merge(_ offered: [SiteCredentialRecord], createdLocally areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
         try PrivateDirectory.make(directory, in: paths)
@@ -86,8 +87,8 @@ package final class SiteRecordStore {
         if areOwn { try KeyFiles.replace(directory + "/changed", []) }
     }
 
-    /// Stores locally created records. A record without a rank is ranked above all known records for its name, regardless of
-    /// clock skew.
+    /// Stores records that this host has created. A record whose `rank` (precedence) is 0 gets a higher rank than all known
+    /// records for its name, even if the hosts' clocks differ.
     package func addLocalRecords(_ made: [SiteCredentialRecord]) throws {
         reload()
         let now = WallTime.current().milliseconds

@@ -31,8 +31,8 @@ package enum ShutdownCopySender {
     private static func sendFinalCopies(_ group: VolumeGroup, _ view: DomainVolumeView, _ paths: MeshPaths)
         -> Bool
     {
-        // Include every reachable host that has a copy. A host that is also shutting down gets no new copies, but still accepts
-        // updates.
+        // Update every reachable host that already has a copy. A host that is shutting down too isn't chosen for new copies, but
+        // still accepts updates to its existing ones.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
             $0.host != group.home && !$0.details.volumeCopies(containing: group.volumes).isEmpty
         }.map(\.host)

@@ -79,10 +79,11 @@ extension FileState {
         return count < 0 ? nil : target[..<count].map { UInt8(truncatingIfNeeded: $0) }
     }
 
-    /// Returns the state of each entry under `path` by relative path, or nil if there are too many. If `path` is a file, its key
-    /// is empty.
+    /// Returns the `FileState` of each entry under `path`, keyed by relative path, or nil if there are too many entries. If
+    /// `path` is a file, its key is the empty string.
     ///
-    /// - Parameter isCheckout: whether to hash large files too, because a checkout's modification times differ from the home host's.
+    /// - Parameter isCheckout: whether `path` is in a checkout of the project. Large files are then hashed too, because their
+    ///   modification times differ from those on the volume's home host.
     static func scanTree(in path: String, known: [String: FileState], isCheckout: Bool = false) -> [String:
         FileState]?
     {
@@ -96,7 +97,7 @@ extension FileState {
         guard top.kind == .directory else { return ["": top] }
         var (entries, hashed): ([String: FileState], Int) = ([:], 0)
         func scanDirectory(_ directory: SnapshotFile?, _ prefix: String) {
-            // Keep the known states for an unreadable directory, so that its files aren't mistaken for edits by the user.
+            // If a directory is unreadable, reuse the entries in `known`, so that its files don't seem to have been edited by the user.
             guard let directory, let names = try? SnapshotScan.names(in: directory.descriptor) else {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
             }

@@ -15,7 +15,7 @@ package enum HostVolumeInventory {
     /// How long an inventory is cached, so that all services that start after a boot share one round of queries.
     private static let freshSeconds = 15
 
-    /// Returns a `HostStatus` that contains only this host's volumes and their records.
+    /// Returns this host's inventory: a `HostStatus` in which only the volumes and their records are filled in.
     static func localInventory(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageServerWorkload.localHostName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
@@ -57,7 +57,7 @@ package enum HostVolumeInventory {
         return status
     }
 
-    /// Returns the lineages (version histories) of the volumes that exist on `host` and aren't blocked.
+    /// Fetches the lineages (version histories) of the volumes that exist on `host`, omitting volumes that are blocked from starting.
     static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: VolumeLineage] {
         let status: HostStatus = try fetchInventory(host, paths)
         return (status.details.lineages ?? [:]).filter {
@@ -76,9 +76,9 @@ package enum HostVolumeInventory {
         return status
     }
 
-    /// Returns the inventories of the hosts that respond in time, keyed by host name.
+    /// Returns the volume inventories of the hosts that respond in time, keyed by host name.
     ///
-    /// - Parameter holders: the hosts to retry until the timeout, or all hosts if empty. Other hosts are queried once.
+    /// - Parameter holders: the hosts to retry until the timeout; the others are queried once. If empty, all hosts are retried.
     static func inventories(
         of statuses: [HostStatus], retrying holders: Set<String>, localHost own: String, _ paths: MeshPaths
     )
@@ -106,7 +106,7 @@ package enum HostVolumeInventory {
             children.removeAll { ChildProcess.reapIfEnded($0) != nil }
         }
         for child in children { ChildProcess.killAndReap(child) }
-        // Refresh the cache files' timestamps, so that a host's failure to respond is cached from now.
+        // Touch the cache files, so that a host's failure to respond stays cached for the full period, counted from now.
         for host in stale { utimes("\(directory)/\(host)", nil) }
         var answers: [String: HostStatus] = [:]
         for host in hosts {
@@ -117,8 +117,8 @@ package enum HostVolumeInventory {
         return answers
     }
 
-    /// Records that the first service is starting on an adopted or restored volume. The volume's other services then also skip
-    /// waiting for inventories, which a lost home host would never send.
+    /// Records that a service is the first to start on an adopted or restored volume. The volume's other services then don't wait
+    /// for other hosts' inventories either. If the volume's home host is lost, its inventory would never arrive.
     static func recordStartOnRestoredVolume(of volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
         // Ignore errors, because without this file the other services only start later.

@@ -1,5 +1,5 @@
 // Manages the volumes that an image declares. Such a volume is stored with the instance's writable layer, unless the deployment
-// order names it.
+// order gives the volume a name.
 
 import Glibc
 import HostClient
@@ -11,8 +11,8 @@ import SystemIO
 import Workloads
 
 package enum ImageDeclaredVolumes {
-    /// Moves an instance's anonymous volume to the named `volume`. A running program continues to write to the moved directory. A
-    /// link at the old path supports a rollback to the previous version.
+    /// Moves an instance's anonymous volume to the named `volume`. A running program keeps writing to the directory after the
+    /// move. A link is left at the old path, for a rollback to the workload's previous version.
     ///
     /// - Parameter isInUse: if true, the data isn't moved to another disk, because the running program would lose its files.
     package static func convertToNamedVolume(
@@ -41,8 +41,9 @@ package enum ImageDeclaredVolumes {
         for changed in [volume.directory, former] { DurableFileOperations.syncDirectoryEntry(changed) }
     }
 
-    /// Sets aside a removed workload's image volumes, so that the next workload of that name starts with new volumes, as in
-    /// Docker. Retains volumes that the config file protects or that another workload uses.
+    /// Sets aside (keeps under another name) the volumes that a removed workload's image declared. As in Docker, the next
+    /// workload of that name then starts with new volumes. Volumes that the config file protects, or that another workload uses,
+    /// stay in place.
     static func setAsideAfterRemoval(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
         let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values

@@ -57,8 +57,8 @@ extension ReplicatedStore {
 }
 
 extension StateServer {
-    /// The bytes that count against the `memory` limit. Queues count for at most a quarter of the limit, because they drain by
-    /// themselves.
+    /// The bytes that count against the `memory` limit. Queued changes and unprocessed input count for at most a quarter of the
+    /// limit, because they drain by themselves.
     var countedMemory: Int {
         keyspace.footprint &+ replicationBytes
             &+ min(queuedBytes &+ unreadInput, configuration.memoryMaximum / 4)

@@ -24,7 +24,8 @@ package protocol SharedState: SendableMetatype {
     // MARK: Clients
 
     mutating func setScriptEngine(_ engine: any ScriptEngine)
-    /// Sets a callback that receives the keepalive to send while a call into this replica takes long, or nil if none is needed.
+    /// Sets a callback that is given the current keepalive, or nil if none is needed. The keepalive is to be sent while a slow
+    /// call into this replica is running.
     mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void)
     mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID?
     mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
@@ -34,8 +35,8 @@ package protocol SharedState: SendableMetatype {
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
     var repliesAwaitDiskSync: Bool { mutating get }
     var needsDiskOutcomesNow: Bool { mutating get }
-    /// Disk syncs run on the replica's own thread while they take less than this, because a handoff to the disk thread would gain
-    /// nothing.
+    /// As long as disk syncs take less than this, they run on the replica's own thread. Handing such a short sync to the disk
+    /// thread would gain nothing.
     var inlineSyncThreshold: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas

@@ -13,7 +13,7 @@ import Primitives
 package struct RaftKeepalive: Sendable {
     let term: UInt64
     let isLeading: Bool
-    /// The recipients. A follower sends only to the leader.
+    /// The replicas to which the keepalive is sent. For a follower, that is only the leader.
     let peers: [InstanceID]
     /// The group's wall clock time, and the monotonic time at which it was read.
     let time: WallTime
@@ -21,8 +21,8 @@ package struct RaftKeepalive: Sendable {
     let heartbeat: MonotonicTime.Duration
 
     /// Returns the keepalives to send now, given that the replica's thread has been busy since `start`. Returns none during the
-    /// first half heartbeat. Keepalives stop after 300 heartbeats (a minute) in a command, or 25 waiting for the disk, so that a
-    /// stuck leader loses its leadership.
+    /// first half of a heartbeat interval. Keepalives stop after 300 intervals (a minute) in a command, or 25 intervals waiting
+    /// for the disk, so that a stuck leader loses its leadership.
     package func dueMessages(
         at now: MonotonicTime, busySince start: MonotonicTime, isWaitingForDisk isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
@@ -67,7 +67,7 @@ extension StrongReplica {
     mutating func shouldCheckPeerTimeouts(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
-        // Don't skip two turns in a row, so that peers time out eventually even if every turn is slow.
+        // Don't skip the timeout check in two consecutive turns, so that peers time out eventually even if every turn is slow.
         wasLate = isLate && !wasLate
         return !wasLate
     }

@@ -10,7 +10,7 @@ extension StateLogContents {
     /// The consistency mode that wrote these contents, inferred from the snapshot or the first record.
     package var kind: ConsistencyMode {
         if let first = records.first, chunks.isEmpty {
-            // An eventual replica's log begins with its epoch, 4 bytes.
+            // Under eventual consistency, the log's first record is the replica's 4-byte epoch.
             return first.type == StateReplica.RecordType.epoch && first.payload.count == 4
                 ? .eventual : .strong
         }

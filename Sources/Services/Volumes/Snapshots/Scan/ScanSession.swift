@@ -1,5 +1,6 @@
-// A connection to the worker process that scans volumes into a snapshot store. On a home host, the worker may outlive the session
-// to keep its directory watches. The next session reaches it through a socket in the store.
+// A connection to the worker process that scans volumes into a snapshot store. On the volumes' home host, the worker may outlive
+// this session in order to keep its directory watches. The next session reaches that worker through a socket in the snapshot
+// store.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +11,8 @@ import SystemIO
 final class ScanSession {
     /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
     private(set) var obstacle: CommandError?
-    /// The error if a pause is predicted to exceed its limit by so much that it isn't worth trying.
+    /// The error to report if pausing the programs for a scan is predicted to take so much longer than allowed that it isn't
+    /// worth trying.
     private(set) var overrun: CommandError?
     /// The longest pause that the programs allow.
     var pauseSeconds = 1
@@ -32,7 +34,8 @@ final class ScanSession {
             if (try? beginSession(roots, workerSocket: socket)) != nil { return }
         }
         unlink(socketPath)
-        // Tie the worker's lifetime to the parent process, which is the agent, because each copy round runs as a separate job.
+        // Tie the worker's lifetime to the agent, which is this process's parent, because each round of volume copies runs as a
+        // separate job.
         let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
         defer { if agent >= 0 { close(agent) } }
         let lasting = agent < 0 ? nil : makePersistentSockets()
@@ -74,7 +77,7 @@ final class ScanSession {
         let (own, other) = try FramedStream.pair()
         hangUp()
         stream = own
-        // Ignore a failure here. The stream then closes, and the next request detects that.
+        // Ignore a failure to send. The stream to the worker then closes, and the next request detects the closed stream.
         mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
         close(other.descriptor)
         _ = try sendRequest(.begin(roots))
@@ -82,10 +85,12 @@ final class ScanSession {
 
     /// Runs a scan pass in the worker.
     ///
-    /// - Parameter deadline: the end of the pause, from `MonotonicTime.millisecondsExcludingSuspend`, or nil if the programs aren't paused.
+    /// - Parameter deadline: when the paused programs must resume, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
+    ///   Nil if the programs aren't paused.
     func runPass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
         isSaved = false
-        // If no program is running, as in a move's last pass, there is time for a full scan instead of trusting the watches.
+        // If no program is running, as in the last pass of a volume move, there is time to scan everything instead of trusting
+        // the directory watches.
         let pass = SnapshotScan.PassOptions(
             mapped: writers.writableMappedInodes(),
             open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.processes()) : nil,

@@ -112,7 +112,8 @@ struct ListPositionOrdering {
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
         var steps = left.steps
         if common == left.count {
-            // The right path extends the left one, so extend the left path with a smaller digit than the right one's next step.
+            // The left path is a prefix of the right path. Append to it a step whose digit is smaller than that of the right
+            // path's next step.
             steps.append(.init(digit: right[common].digit &- 1, dot: dot, offset: 0))
         } else if left.count - 1 > common || right[common].digit &- left[common].digit >= 2 {
             let last = steps.count - 1

@@ -89,7 +89,8 @@ extension RaftCore {
 
     mutating func startElection(isPreVote: Bool, isLeadershipTransfer: Bool, at now: MonotonicTime) {
         becomeFollower(nil, term: hardState.currentTerm, at: now)
-        // A real election uses the full range of random timeouts, in order to resolve a split vote.
+        // In a real election, unlike a pre-vote, clear `isLeaderless`. The timer then uses the full range of random timeouts,
+        // which resolves a split vote.
         if !isPreVote { isLeaderless = false }
         resetElectionTimer(at: now)
         candidacy = RaftCandidateState(isPreVote: isPreVote)

@@ -25,7 +25,7 @@ package struct StateConfiguration: Sendable {
     package var password: ByteString?
     /// The memory limit in bytes, or 0 for no limit.
     package var memoryMaximum = 0
-    /// The number of elements from which work runs in a background job. `Int.max` disables background jobs.
+    /// Work on at least this many elements runs in a background job. `Int.max` disables background jobs.
     package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
     /// Whether commands with the `protected` flag may run. This is meant to enable DEBUG for tests.

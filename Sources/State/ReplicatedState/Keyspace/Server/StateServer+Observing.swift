@@ -65,7 +65,7 @@ extension StateServer {
         statistics.errorCodes[name, default: 0] += 1
     }
 
-    /// Counts the call in `keyspace.arguments` as rejected.
+    /// Counts the error `text`, and counts the current command (in `keyspace.arguments`) as rejected.
     mutating func countRejectedCall(_ text: ByteString) {
         countError(text)
         if let command = table.command(forArguments: keyspace.arguments) {
@@ -228,7 +228,8 @@ extension StateServer {
         administration.monitorLines += line + [13, 10]
     }
 
-    /// Handles the leader's reply to a call of the current client: updates its authentication, and shows the call to monitors.
+    /// Handles the Raft leader's reply to a command of the current client: updates the client's authentication, and shows the
+    /// command to MONITOR clients.
     func updateAuthAndMonitors(afterReply reply: [UInt8], to words: ContiguousArray<ByteString>) {
         if reply.first == UInt8(ascii: "+") { keepAuthenticated(current, afterCommand: words) }
         guard !administration.monitors.isEmpty else { return }

@@ -19,8 +19,8 @@
 
 import Primitives
 
-/// The Redis-compatible server of a state. This struct must not be copied. Declaring it and the replica structs `~Copyable` would
-/// enforce that, but would double the module's compile time.
+/// The Redis-compatible server for a workload's state store. This struct must not be copied. Declaring it and the replica structs
+/// `~Copyable` would enforce that, but would double the module's compile time.
 package struct StateServer {
     package var keyspace: Keyspace
     package var configuration: StateConfiguration
@@ -35,7 +35,7 @@ package struct StateServer {
     var clients: [ClientID: StateClient] = [:]
     /// The client whose requests are running.
     var current: StateClient
-    /// The parser of the connection whose requests run.
+    /// The request parser of the connection that is currently being served.
     var parser = RequestParser()
     let nobody: StateClient
     var now: Now
@@ -60,21 +60,24 @@ package struct StateServer {
     var woken: [ClientID] = []
     /// The total bytes that all connections have sent and that haven't been run yet.
     var unreadInput = 0
-    /// Connections whose requests wait for the next event loop turn, or until `isHeld` is cleared.
+    /// Connections whose requests are postponed until the next event loop turn, or until backpressure (`isHeld`) ends.
     var waiting: [ClientID] = []
     var background = ServerJobState()
-    /// The replica's memory use as of the last turn: metadata of keys, and changes queued for the disk and other replicas.
+    /// The replica's memory use as of the last event loop turn. `replicationBytes` counts the keys' metadata, and `queuedBytes`
+    /// the changes queued for the disk and other replicas.
     var replicationBytes = 0
     var queuedBytes = 0
 
-    // Whether the state uses `consistency: strong`, to which the following fields belong; see StateServer+Group.swift.
+    // Whether the state uses `consistency: strong`. The following fields apply to that mode; see StateServer+Group.swift.
 
     let isShared: Bool
-    /// Whether requests are being run directly, instead of being postponed for the Raft group.
+    /// Whether the current request is executed immediately. Otherwise, under strong consistency, requests are postponed for the
+    /// Raft group.
     var isDeciding = false
-    /// Clients whose postponed requests are ready for `takeRaftRequests` to collect.
+    /// Clients that have requests for the Raft group, which are postponed until `takeRaftRequests` collects them.
     var askers: [ClientID] = []
-    /// The pseudo-client under which the leader runs forwarded requests, and the condition that its last command blocked on.
+    /// The pseudo-client that the leader uses to run requests forwarded by other replicas. `guestWait` is the condition on which
+    /// this client's last command blocked.
     let guest: StateClient
     var guestWait: BlockingCondition?
     var wakeups = BlockedClientWakeups()
@@ -85,8 +88,8 @@ package struct StateServer {
     let administration = AdministrativeState()
     /// Whether commands need extra checks, because there are monitors, a pause is active, or ACL users have ever been defined.
     var isGuarded = false
-    /// `tick` is the clock reading at the end of the last command. `observedDuration` is the run time, in nanoseconds, from which
-    /// a command is passed to SLOWLOG, LATENCY and MONITOR.
+    /// `tick` is the clock reading at the end of the last command. A command that runs for at least `observedDuration`
+    /// nanoseconds is passed to SLOWLOG, LATENCY and MONITOR.
     var tick: UInt64 = 0
     var observedDuration = UInt64.max
     /// The time at which CLIENT PAUSE ends or idle connections are next checked, whichever is earlier.
@@ -94,7 +97,8 @@ package struct StateServer {
 
     var expiresActively = true
     var statistics = ServerStatistics()
-    /// Conditional commands already reported under `conditional: warn`, and those still to report.
+    /// Under `conditional: warn`, the commands that are atomic only on this replica: `warned` has those already reported, and
+    /// `warnings` those still to report.
     var warned: Set<String> = []
     var warnings: [String] = []
     /// Messages waiting to be written to the sidecar's log.
@@ -295,7 +299,8 @@ package struct StateServer {
     /// Whether request processing is suspended for backpressure, until there is room for more changes.
     package var isHeld = false
 
-    /// Whether requests must wait, because the server is held or this turn's mutations have reached their size limit.
+    /// Whether requests must wait, because of backpressure (`isHeld`) or because the mutations of this event loop turn have
+    /// reached their size limit.
     var isTurnFull: Bool { isHeld || keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum }
 
     /// Applies changes from other replicas. They wake blocked clients and invalidate watches.

@@ -34,8 +34,8 @@ extension DumpWriter {
 
     private mutating func writeConsumerGroup(_ group: StreamGroup, of stream: StreamObject) {
         var position = group.position
-        // The dump format has only one last-delivered ID. If an entry with a lower ID arrived late and is still undelivered, move
-        // the ID before that entry, so that it isn't skipped.
+        // The dump format stores only one last-delivered ID per group. If an entry with a lower ID arrived late and is still
+        // undelivered, store an ID just below that entry's, so that the entry isn't skipped.
         if let due = stream.undeliveredIndices(for: group, atMost: 1).first, stream[due].id <= position.id {
             position = StreamGroup.ReadPosition(id: stream[due].id.previous ?? .least, read: -1)
         }

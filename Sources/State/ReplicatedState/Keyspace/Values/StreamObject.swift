@@ -71,13 +71,14 @@ final class StreamObject {
     private var start = 0
     /// The stream's last ID. A newly added entry must have a higher one.
     private(set) var last = EntryID.least
-    /// The last id that was set explicitly, independent of the entries.
+    /// The value that was explicitly set as the stream's last ID, regardless of the IDs of its entries.
     private var said = EntryID.least
     private(set) var footprint = 0
     /// The number of entries deleted or trimmed, and the highest ID that XDEL has deleted. XADD changes neither.
     var removed: Int64 = 0
     var highestDeleted = EntryID.least
-    /// The groups by name, including those that only have leftover records and no start.
+    /// The consumer groups by name. Includes groups that don't exist for clients, because they have leftover records but no start
+    /// position.
     private(set) var groups: [ByteString: StreamGroup] = [:]
 
     init() {}
@@ -159,8 +160,8 @@ final class StreamObject {
         recomputeLastID()
     }
 
-    /// Sets `last` to the higher of the explicitly set ID and the last entry's ID. Removed entries are ignored; otherwise the
-    /// result would depend on the order in which a replica received the changes.
+    /// Sets `last` to the explicitly set ID (`said`) or the last entry's ID, whichever is higher. The IDs of removed entries
+    /// don't count; otherwise the result would depend on the order in which a replica received the changes.
     func recomputeLastID() { last = count > 0 ? max(said, self[count - 1].id) : said }
 
     // MARK: Consumer groups
