@@ -8,8 +8,8 @@
 //   reported missing announces itself immediately, so false reports can't keep it marked as down for long.
 //
 //   A report contains the id of the missing host's latest announcement, and a node that has a later announcement ignores the
-//   report. Up to about 20 hosts are fully connected, and each detects failures itself. There, the missing host's answer shows
-//   that it is healthy and only the network path is broken.
+//   report. In a domain of up to about 20 hosts, all hosts are connected to each other, and each detects failures itself. In such
+//   a domain, an answer from the missing host shows that the host is healthy and only the network path is broken.
 
 import Identity
 import Overlay
@@ -20,7 +20,7 @@ extension TopicTable {
     struct FailureDetection: Sendable {
         /// The disconnected neighbours, and the time at which each will be probed.
         var sought: [String: MonotonicTime] = [:]
-        /// The id of the latest announcement of each host that this host can't reach.
+        /// Maps each host that this host can't reach to the id of the unreachable host's latest announcement.
         var missed: [String: UpdateID] = [:]
         /// The hosts that report another host as missing, keyed by the id of the missing host's latest announcement.
         var witnesses: [UpdateID: Set<String>] = [:]
@@ -29,7 +29,7 @@ extension TopicTable {
         var nextDeadline: MonotonicTime? { sought.values.min() }
     }
 
-    /// Whether too many hosts are present to be fully connected.
+    /// Whether the domain has too many hosts for every host to connect to every other.
     var isLargeDomain: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
     /// Returns the host's latest announcement. The store may also still hold an announcement from before the host's node restarted.
@@ -49,8 +49,8 @@ extension TopicTable {
             guard linkedHosts[host] == nil, let word = latestAnnouncement(of: host), now < word.expires else {
                 continue
             }
-            // In a large domain, stop considering the host lost unless some host has reported it missing. The host may have been
-            // marked as lost while the domain was still small.
+            // In a large domain, a host counts as lost only if some host has reported it missing. Clear the mark otherwise,
+            // because the mark may date from when the domain was still small.
             if isLargeDomain, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
             effects.append(.seek(host, word.announcement.endpoints.filter { $0 != .nowhere }))
         }
@@ -104,7 +104,8 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// The key of the announcement extension that lists the ids of missing hosts' latest announcements.
+    /// The key of the announcement extension in which a host reports other hosts as missing. The value lists the id of each
+    /// missing host's latest announcement.
     package static let missedKey = "missed"
 
     static func missingAnnouncementIDs(reportedBy host: Announcement) -> Set<UpdateID> {
@@ -116,9 +117,11 @@ extension KnownHost {
 extension Limits {
     /// How long a disconnected node has to reconnect before its host is probed and possibly reported missing.
     static let hostReturnDuration = MonotonicTime.Duration.seconds(5)
-    /// The maximum number of hosts that one host reports missing, and the number of reports that mark a host as down.
+    /// A host reports at most `missedHostsMaximum` other hosts as missing. A host is marked as down once `hostWitnesses` hosts
+    /// report it.
     static let missedHostsMaximum = 8
     static let hostWitnesses = 2
-    /// The minimum interval between the announcements with which a host refutes reports that it is missing.
+    /// A host that is reported missing refutes the report with a new announcement. This is the minimum interval between such
+    /// announcements.
     static let hostAnswerTimeout = MonotonicTime.Duration.seconds(30)
 }

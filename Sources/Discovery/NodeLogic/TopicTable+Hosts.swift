@@ -95,7 +95,8 @@ extension TopicTable {
         if linkedHosts[name] != nil {
             lostHosts.remove(name)
         } else if !isGuest {
-            // In a large domain, healthy hosts also disconnect from each other, so only a small domain marks the host as lost.
+            // Mark the disconnected host as lost only in a small domain. In a large domain, healthy hosts also disconnect from
+            // each other.
             if !isLargeDomain { lostHosts.insert(name) }
             scheduleHostProbe(name, at: now.monotonic)
         }
@@ -104,7 +105,8 @@ extension TopicTable {
         if !isLinked { persistKnownHosts(effects: &effects) }
     }
 
-    /// Adds or updates a known host, unless its issuer is revoked. Returns whether the host was added or has changed.
+    /// Adds `host` to the known hosts or updates its entry, unless the host's issuer is revoked. Returns whether the host was
+    /// added or its entry has changed.
     @discardableResult
     private mutating func addOrUpdateKnownHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordHostSeen(host) == true else {

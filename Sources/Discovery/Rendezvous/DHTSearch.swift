@@ -27,7 +27,7 @@ struct DHTSearch: Sendable {
     /// The port to announce to the nearest nodes once they are found; nil for a search without an announcement.
     var port: UInt16?
     private var candidates: [Candidate] = []
-    /// The bootstrap endpoints to query if too few nodes are known.
+    /// The DHT's bootstrap endpoints, which the search queries if it knows too few nodes.
     private var entries: ArraySlice<DHTEndpoint>
     private(set) var asked = 0
     /// The number of queried nodes whose keys aren't derived from their addresses (BEP-42).
@@ -76,7 +76,8 @@ struct DHTSearch: Sendable {
                 standing: standing), at: index)
     }
 
-    /// The indices in `candidates` of the nearest nodes overall, and of the nearest nodes whose keys are derived from their addresses.
+    /// The indices in `candidates` of two sets of nodes: the nodes nearest to the target, and the nearest of those nodes whose
+    /// keys are derived from their IP addresses (BEP-42).
     private var frontier: [Int] {
         var (indices, count, boundCount): ([Int], Int, Int) = ([], 0, 0)
         for (index, candidate) in candidates.enumerated() where candidate.standing != .silent {

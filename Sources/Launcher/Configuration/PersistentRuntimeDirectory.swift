@@ -1,8 +1,8 @@
-// Moves a non-root user's runtime directory (for sockets) into the state directory, because /run/user/UID is removed at the last
-// logout while a launch under tmux or nohup keeps running.
+// Moves a non-root user's runtime directory, which holds the sockets, into the state directory. The reason is that /run/user/UID
+// is removed at the last logout, even if a launcher keeps running under tmux or nohup.
 //
-// Every release detects the new location by the presence of the runner's directory in it (`MeshPaths`). Other clients follow
-// symlinks in the login session's runtime directory.
+// Every mesh release uses the new location if the runner's directory exists there (`MeshPaths`). Other clients reach the new
+// location through symlinks in the login session's runtime directory.
 
 import Glibc
 import SystemIO

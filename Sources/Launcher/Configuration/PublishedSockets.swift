@@ -8,8 +8,9 @@ import Primitives
 import Workloads
 
 enum PublishedSockets {
-    /// Opens a socket for each published port that isn't forwarded. Returns no sockets for the host's gateway and HTTPS site
-    /// server: they open each port separately later, so that one port in use doesn't block the others.
+    /// Opens a socket for each published port that isn't forwarded. Returns no sockets if the workload is the host's gateway or
+    /// its HTTPS site server. Those two workloads open their ports later, one at a time, so that a port in use doesn't block the
+    /// others.
     static func open(for configuration: WorkloadConfiguration) throws(LaunchFailure) -> [Int32] {
         guard !configuration.isGateway || configuration.workload != .gateway, configuration.workload != .sites
         else { return [] }

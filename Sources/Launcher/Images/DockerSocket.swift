@@ -23,7 +23,8 @@ struct DockerSocket {
         guard plan.configuration.hasDockerSocket else { return nil }
         let path = DockerSocket.socketPath(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
-        // Allow every user in the image to connect. The parent directory's permissions keep the host's users out.
+        // Allow every user in the container image to connect. Users of the host still can't reach the socket, because of the
+        // parent directory's permissions.
         try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [

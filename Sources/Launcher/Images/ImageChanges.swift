@@ -47,14 +47,15 @@ struct ImageChanges {
         isKept = false
     }
 
-    /// Describes the temporary changes of a single launch. `start` creates the directories.
+    /// Computes the paths for the temporary file changes of a single launch. `createAndLockDirectories` creates the directories.
     init(of instance: InstanceID, in paths: MeshPaths) {
         images = paths.imagesDirectory
         isKept = false
         directory = "\(paths.imageChangesDirectory)/run/\(instance.bytes.prefix(8).hex)"
     }
 
-    /// Describes the changes of another program of the same launch. They are removed together with the first program's changes.
+    /// Computes the paths for the file changes of an additional program in the same launch. The directory lies inside that of
+    /// `first`, the first program's changes, and is removed with it.
     init(of program: String, beside first: ImageChanges) {
         self.init(
             directory: "\(first.directory)/programs/\(program)", isKept: first.isKept, images: first.images)
@@ -73,7 +74,8 @@ struct ImageChanges {
         try prepareOverlay(over: base)
     }
 
-    /// Creates an additional program's directories, unless they are persistent. Call this after the first program's directories exist.
+    /// Creates the directories of an additional program in the launch. Does nothing if the changes are persistent. Call this
+    /// after the first program's directories exist.
     func prepareForExtraProgram() throws(LaunchFailure) {
         guard !isKept else { return }
         try createDirectory()
@@ -83,7 +85,8 @@ struct ImageChanges {
     /// Creates and locks the directories of a plain launch. Does nothing for a managed workload, whose directories already exist.
     func createAndLockDirectories() throws(LaunchFailure) {
         guard !isKept else { return }
-        // Lock the parent until the new directory is locked, so that another launcher's cleanup doesn't delete it as abandoned.
+        // Hold a lock on the parent directory until the new directory has its own lock. Otherwise another launcher's cleanup
+        // could delete the new directory as abandoned.
         try ImageChanges.makeDirectories(images, ["changes", "run"])
         let gate = open(images + "/changes/run", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if gate >= 0 { close(gate) } }
@@ -97,9 +100,10 @@ struct ImageChanges {
         try prepareOverlay(over: "")
     }
 
-    /// Opens and locks a managed workload's persistent changes, using the first instance number that isn't running.
+    /// Opens and locks the directory with a managed workload's persistent file changes. Each instance number has a directory, and
+    /// the first number that isn't running is used.
     ///
-    /// - Parameter base: identifies the image and volumes. Changes made over a different base are discarded.
+    /// - Parameter base: identifies the current image and volumes. Changes made to a different image or volumes are discarded.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
         var number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
@@ -180,7 +184,8 @@ struct ImageChanges {
     private func prepareOverlay(over base: String) throws(LaunchFailure) {
         let known = FileBytes.readText(directory + "/base")
         if known != base {
-            // Only rename the old directories; `removeObsoleteChanges` deletes them, because this process may lack permission for their files.
+            // Rename the old directories instead of deleting them, because this process may lack permission to delete their
+            // files. `removeObsoleteChanges` deletes them later.
             for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "cannot rename \(part) for removal")
@@ -208,7 +213,7 @@ struct ImageChanges {
 
     /// Renames the scratch directories for later deletion if they belong to another version of the workload.
     ///
-    /// - Parameter base: identifies the current version; nil if it has no scratch directories.
+    /// - Parameter base: identifies the workload's current version; nil if that version has no scratch directories.
     func discardStaleScratch(over base: String?) throws(LaunchFailure) {
         guard base != FileBytes.readText(scratch + "-base") else { return }
         if Directories.exists(scratch) {

@@ -1,8 +1,8 @@
 // The file system of a program that has its own image, in a workload with several programs.
 //
-// Init builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). It retains that tree, and a locked copy
-// in the inner namespace B, for all runs of the program. A run as PID 1 creates its own copy (`ProgramPIDNamespace`). The network
-// and hostname are shared with the workload.
+// The init process builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). Init retains that tree, and
+// a locked copy of the tree in the inner user namespace B, for all runs of the program. A program that runs as PID 1 creates its
+// own copy for each run (`ProgramPIDNamespace`). The program shares the workload's network and hostname.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +10,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A program of the workload, with the plan of its own image.
+/// The launch settings of a program that has its own image: the image's plan, the command and the environment.
 struct ProgramWithImage {
     let name: String
     @Boxed private(set) var image: ImagePlan
@@ -21,7 +21,7 @@ struct ProgramWithImage {
 /// A directory in memory that several programs share.
 struct SharedMemoryDirectory: Equatable {
     let path: String
-    /// The size limit, or 0.
+    /// The directory's size limit in bytes, or 0 if none is set.
     let bytes: UInt64
 
     /// Returns the workload's shared memory directories, each once, with the largest requested size.

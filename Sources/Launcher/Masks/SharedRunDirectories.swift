@@ -5,7 +5,8 @@ import Glibc
 import Workloads
 
 enum SharedRunDirectories {
-    /// Creates the missing directories, owned by the workload's user. Call this before the launcher switches to that user.
+    /// Creates those `run-directories` that don't exist yet, owned by the workload's user. Call this before the launcher switches
+    /// to the workload's user.
     static func make(for configuration: WorkloadConfiguration) throws(LaunchFailure) {
         for name in configuration.runDirectories where !Directories.exists("/run/" + name) {
             let path: String = "/run/" + name

@@ -120,7 +120,7 @@ struct ProgramGroup {
         let program = programs.entries[index].program
         var order = ProgramExecRequest(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
-            // Init takes the environment and working directory from the program's `ExecutionContext`.
+            // Send no environment or working directory: the init process takes both from the program's `ExecutionContext`.
             let part = plan.parts.first { $0.name == program.name }
             order.words = (part?.command ?? plan.command).map(\.bytes)
             order.program = program.name

@@ -38,7 +38,8 @@ struct SystemdNotifyRelay {
             if !text.isEmpty, let address = UnixAddress(manager) {
                 Socket.sendDatagram(Array(text.utf8), by: socket, to: address)
             }
-            // Close the descriptors only after forwarding, because closing one releases a sender that is waiting on a barrier.
+            // Close the received descriptors only after forwarding the message. A sender that uses an sd_notify barrier waits
+            // until its descriptor is closed.
             for descriptor in descriptors.prefix(count) { close(descriptor) }
         }
     }

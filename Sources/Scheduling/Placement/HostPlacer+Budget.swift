@@ -1,7 +1,7 @@
 // Disruption budgets: whether a workload's `available` setting allows a ready instance to stop temporarily.
 //
-// Several hosts may want to stop instances at once. All of them know the pending disruptions and process them
-// in the same order. A host waits a second after learning of one, so that the others learn of it too.
+// Several hosts may want to stop instances at once. All hosts know the pending stops (disruptions), and process them in the same
+// sequence. After learning of a pending stop, a host waits a second, so that the other hosts learn of that stop too.
 
 import Identity
 import Primitives
@@ -15,7 +15,8 @@ extension HostPlacer {
         let total: UInt64
     }
 
-    /// Returns the budget of the workload and its group, or nil if it has none.
+    /// Returns how many instances may be unavailable and how many are, counting all instances that share the workload's
+    /// disruption budget. Returns nil if the workload has no budget.
     func disruptionBudgetStatus(of spec: SchedulingSpec) -> DisruptionBudgetStatus? {
         guard let budget = spec.placement.budget else { return nil }
         let slots = slotsSharingDisruptionBudget(with: spec)
@@ -25,10 +26,10 @@ extension HostPlacer {
             total: UInt64(slots.count))
     }
 
-    /// Returns whether this host may stop its instance now, for an update or a move.
+    /// Returns whether the disruption budget lets this host stop its instance now, for an update or a move.
     ///
-    /// - Parameter isChange: whether the instance restarts in place for an update. The budget then counts as at least one,
-    ///   because a budget of zero would block updates if no other host can start a replacement.
+    /// - Parameter isChange: whether the instance restarts on the same host for an update. The budget then allows at least one
+    ///   unavailable instance, because a budget of zero would block updates if no other host can start a replacement.
     mutating func budgetAllowsStopping(
         _ slot: Slot, _ spec: SchedulingSpec, isUpdate isChange: Bool, at now: MonotonicTime
     ) -> Bool {
@@ -65,7 +66,7 @@ extension HostPlacer {
         return [.ready, .leaving, .completed].contains(assignment(of: slot, by: host)?.standing)
     }
 
-    /// Whether a ready instance will be stopped as soon as the budget allows.
+    /// Whether the slot has a ready instance that will be stopped for an update or a move, as soon as the disruption budget allows.
     private func isDisruptionPending(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return assignedHosts(of: slot).contains { host in

@@ -4,10 +4,10 @@ import Identity
 import Workloads
 
 extension HostPlacer {
-    /// Predicts where the instances of `lost` would run. The placer's view must exclude that host. Omits per-host instances and
-    /// those bound to a home host, which don't move.
+    /// Predicts where the instances of the host `lost` would run. This placer's view of the domain must exclude `lost`. Instances
+    /// that don't move are omitted: per-host instances, and instances bound to a home host.
     ///
-    /// - Returns: each slot's next host, or nil if no host would accept it.
+    /// - Returns: each instance slot with its next host, which is nil if no host would accept the instance.
     package func predictedReplacementHosts(of lost: HostStatus) -> [(slot: Slot, host: String?)] {
         var loads: HostLoads?
         return lost.assignments.filter { !$0.value.hasFinishedRun }.keys.sorted().compactMap { slot in

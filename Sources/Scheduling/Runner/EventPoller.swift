@@ -10,19 +10,19 @@ final class EventPoller {
     enum Source {
         case listener
         case signals
-        /// A change of the files that `RunnerIdleTracker` watches.
+        /// A file that `RunnerIdleTracker` watches has changed.
         case files
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
         /// The FIFO on which a launcher reports that its program has exited.
         case exitNotice(process: pid_t)
-        /// A launcher that no longer belongs to an instance, and is still delivering its program's last bytes.
+        /// A launcher process that no longer belongs to an instance, but is still delivering the last bytes that its program sent.
         case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's result or output.
         case check(RunningHealthChecks.Key)
-        /// The connection to a single program of a workload that is being stopped.
+        /// The connection used to stop a single program within a workload, and to learn of the program's exit.
         case ending(PendingProgramStop)
-        /// A sidecar's answer to a new config.
+        /// The reply of the slot's sidecar to a config reload.
         case reload(Slot)
         /// The exit of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)

@@ -2,10 +2,11 @@
 //
 // Theory of operation
 //
-//   Timestamps alone aren't enough. A partitioned previous home host continues to make backups, and a service that restarted
-//   without data would displace the good ones. So each backup has a tag per volume, with the volume's lineage ID and epoch.
-//   Epochs restart in a new domain, so the tag also numbers the IDs in the order in which the repository first saw them.
-//   It numbers the backups too, because one may have been made with a clock that was months ahead.
+//   Timestamps alone can't identify the newest data. A volume's previous home host continues to make backups during a partition,
+//   and the backups of a service that restarted without data would displace the good backups. So each backup has a tag per
+//   volume, with the volume's lineage ID (the random ID of its data) and epoch (which increases with each new home host). Epochs
+//   restart in a new domain, so the tag also numbers the lineage IDs in the sequence in which the repository first saw them. The
+//   tag numbers the backups too, because a backup may have been made with a clock that was months ahead.
 
 import Placement
 import Primitives
@@ -23,19 +24,21 @@ package struct BackupRules {
             self.tags = tags
         }
 
-        /// The backup's volumes, as `NAMESPACE/NAME`. In every release, a tag names a volume exactly if it contains a slash.
+        /// The backup's volumes, as `NAMESPACE/NAME`. In the backups of every mesh release, the tags that contain a slash are
+        /// exactly the volume names.
         package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
     }
 
-    /// The backup that a user asks for.
+    /// Specifies which of a volume's backups a user wants.
     package enum Choice: Hashable, Sendable {
         case newest
         /// The backup whose ID starts with this prefix.
         case id(String)
         /// The backup with the newest data among those made up to this time, in seconds since 1970.
         case time(Int)
-        /// The backup closest to this time, in seconds since 1970: the newest one up to that time, or the first one within
-        /// `roundSeconds` after it. This matches a backup that another volume group made at that time.
+        /// The backup closest to this time, in seconds since 1970. The two candidates are the newest backup up to this time, and
+        /// the first backup within `roundSeconds` after it. This finds the backup that goes with one that another volume group
+        /// made at this time.
         case round(Int)
     }
 
@@ -50,8 +53,8 @@ package struct BackupRules {
         }
     }
 
-    /// The maximum time between backups that count as simultaneous. A project's volume groups start their backups together, but
-    /// may have to wait for each other.
+    /// Backups that are at most this many seconds apart count as simultaneous. A project's volume groups start their backups
+    /// together, but may have to wait for each other.
     private static let roundSeconds: Int = 600
 
     package let backups: [Backup]
@@ -98,8 +101,8 @@ package struct BackupRules {
         }
     }
 
-    /// Returns the backups that restore these volumes, each paired with one of its volumes. Where two backups share a volume,
-    /// only the later one is returned.
+    /// Returns the backups from which to restore `volumes`, each paired with the name of one volume that it contains. If two
+    /// backups contain the same volume, only the later backup is returned.
     package func backups(of volumes: [String], _ choice: Choice) -> [(volume: String, backup: Backup)] {
         let found: [(volume: String, backup: Backup)] = volumes.sorted().compactMap { volume in
             backup(of: volume, choice).map { (volume, $0) }
@@ -127,8 +130,9 @@ package struct BackupRules {
                 guard let lineage = lineages[volume] else { return nil }
                 let ranks: [Rank] = rankedBackups(volume).map(\.rank)
                 let (own, top): (Rank?, Rank) = (ranks.last { $0.id == lineage.id }, ranks.last ?? Rank())
-                // Detect an abandoned lineage ID that is in use again, for example after its copy was restored. Its epoch then
-                // exceeds both its last backed-up epoch and the epoch of the newest ID.
+                // Detect that the volume has returned to an abandoned lineage ID (the ID of its data), for example after a copy
+                // with that ID was restored. The volume's epoch then exceeds both the epoch last backed up with that ID and the
+                // epoch of the newest ID.
                 let isBack: Bool =
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
@@ -138,8 +142,8 @@ package struct BackupRules {
             }
     }
 
-    /// Returns the backups of these volumes that are older than the newest `count`. Backups with another lineage ID, a later
-    /// epoch, or additional volumes are retained.
+    /// Returns the backups of `volumes`, except the newest `count`. A backup is never returned if it contains additional volumes,
+    /// or has a different lineage ID (the ID of a volume's data) or a later epoch than `lineages`.
     package func expiredBackups(of volumes: [String], _ lineages: [String: VolumeLineage], keeping count: Int)
         -> [Backup]
     {
@@ -158,8 +162,8 @@ package struct BackupRules {
         "lineage=\(volume.split(separator: "/").last ?? ""):"
     }
 
-    /// Returns a volume's backups, with the newest data last. A backup of an earlier release has no lineage tag, and takes the
-    /// rank of the backups around it.
+    /// Returns a volume's backups, sorted so that the newest data comes last. A backup made by an earlier release has no
+    /// `lineage=` tag to rank it by, and takes the rank of the backups around it.
     private func rankedBackups(_ volume: String) -> [(backup: Backup, rank: Rank)] {
         let prefix: String = BackupRules.lineageTagPrefix(volume)
         func rank(_ backup: Backup) -> Rank? {

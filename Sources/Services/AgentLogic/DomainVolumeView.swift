@@ -1,4 +1,4 @@
-// A host's view of its domain's orders and host statuses, and the decisions about volumes' home hosts that follow from it.
+// A host's view of the domain's deployment orders and host statuses. Decisions about the home hosts of volumes are based on this view.
 
 import Identity
 import Orders
@@ -22,15 +22,15 @@ package struct HostStatusAndLiveness: Sendable {
         self.names = names
     }
 
-    /// Returns true unless the host is known not to be invited to run the workload.
+    /// Returns whether the host's invitation allows it to run the workload. Also returns true if the allowed workloads aren't known.
     package func mayRun(_ name: WorkloadName) -> Bool { names.isEmpty || names.contains { $0.matches(name) } }
 }
 
 package struct DomainVolumeView {
     package let list: PlacedWorkloadList
-    /// All hosts except those that were declared off or removed.
+    /// All hosts, except those that were removed or that an operator has declared permanently off.
     package let hosts: [HostStatusAndLiveness]
-    /// When each host was last seen, and the current time, in seconds since 1970.
+    /// `seen` maps each host to the time when it was last seen, and `now` is the current time. Both are in seconds since 1970.
     private let seen: [String: Int]
     let now: Int
     private let former: [HostStatus]
@@ -38,8 +38,8 @@ package struct DomainVolumeView {
     package init(_ list: PlacedWorkloadList, hosts: [HostStatusAndLiveness], seen: [String: Int], now: Int) {
         self.list = list
         self.hosts = hosts
-        // Prefer the time of the last heartbeat, because a node considers a host present until their connection times out, which
-        // is much later.
+        // Prefer the time of a host's last heartbeat to the time in `seen`. A node considers a host present until the connection
+        // to that host times out, which is much later than the last heartbeat.
         let heard: [(String, Int)] = hosts.compactMap { host in
             host.silence.map { (host.hostStatus.host, now - Int(clamping: $0)) }
         }
@@ -48,7 +48,8 @@ package struct DomainVolumeView {
         former = list.formerStatuses
     }
 
-    /// Returns the view that the other hosts would have after missing `lost` for the duration of a lease, before any lease is renewed.
+    /// Returns the view that the other hosts would have if the host `lost` had been missing for the duration of a takeover lease,
+    /// and no lease had been renewed yet.
     func simulatingLoss(_ lost: String) -> DomainVolumeView {
         var list: PlacedWorkloadList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
@@ -72,14 +73,14 @@ package struct DomainVolumeView {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
     }
 
-    /// The hosts that were declared off and are connected again. Such a host reports itself as cordoned once it has received that
-    /// order.
+    /// The hosts that an operator declared permanently off, but that are connected again. Such a host reports itself as cordoned
+    /// once it has received the order that declares it off.
     package var returnedHosts: [String] {
         former.filter { $0.duty == .cordoned && seen[$0.host].map { now - $0 <= 5 } == true }.map(\.host)
             .sorted()
     }
 
-    /// Returns the start time of a host's last known runner, even if the host has since been declared off.
+    /// Returns the start time of a host's last known runner, even if an operator has since declared the host permanently off.
     package func lastRunnerStart(of host: String) -> UInt64? {
         (status(of: host) ?? former.first { $0.host == host })?.begun
     }
@@ -98,7 +99,8 @@ package struct DomainVolumeView {
             now: now)
     }
 
-    /// Returns the data from which the group can fail over automatically if its home host is lost, or nil if a user has to decide.
+    /// Returns the volume copy from which the group can fail over automatically if its home host is lost. Returns nil if a user
+    /// has to decide.
     package func failoverCopy(of group: VolumeGroup) -> RankedVolumeCopies.Copy? {
         guard group.fixedMount == nil,
             let copy = copies(of: group.volumes, home: group.home).failoverData(
@@ -110,15 +112,15 @@ package struct DomainVolumeView {
         return copy
     }
 
-    /// Returns the copy that `mesh volume restore` uses: the newest one that has the writes for which the home host is waiting,
-    /// or else the newest one.
+    /// Returns the copy that `mesh volume restore` uses. This is the newest copy that contains the writes that the home host
+    /// lacks and is waiting for. If no copy contains those writes, returns the newest copy.
     package func restorableCopy(of volumes: [String], home: String) -> RankedVolumeCopies.Copy? {
         let held: [RankedVolumeCopies.Copy] = copies(of: volumes, home: home).all.filter { $0.held != nil }
         return held.first { !lacksAwaitedWrites($0, of: volumes, home: home) } ?? held.first
     }
 
-    /// Returns whether the copy lacks writes for which the home host is waiting. Such a copy can exist because a home host whose
-    /// disk was rolled back or lost may send a copy before it learns of the newer writes.
+    /// Returns whether the home host is waiting for newer writes that `copy` doesn't contain. Such a copy can exist because a
+    /// home host whose disk was rolled back or lost may send a copy before learning of the newer writes.
     private func lacksAwaitedWrites(_ copy: RankedVolumeCopies.Copy, of volumes: [String], home: String)
         -> Bool
     {
@@ -133,15 +135,17 @@ package struct DomainVolumeView {
         }
     }
 
-    /// Returns the highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.
+    /// Returns the highest epoch (the counter of home host changes) known for the volume group. Considers the group's deployment
+    /// orders, its takeover leases, and its volumes and copies on any host.
     package func highestEpoch(of group: VolumeGroup) -> UInt64 {
         let promised: [UInt64] = group.members.compactMap { list.lease(of: $0.spec.workload, hosts)?.epoch }
         let stored: UInt64 = VolumeGroup.highestEpoch(of: group.volumes, hosts.map(\.hostStatus) + former)
         return max(group.epoch, stored, promised.max() ?? 0)
     }
 
-    /// Returns whether an order of a later epoch has moved one of this host's volumes to another home host. The order of a
-    /// service that shares the volume may then be stale, and its program must not start before that order is repaired.
+    /// Returns whether a deployment order with an epoch after `epoch` has moved one of these volumes from this host to another
+    /// home host. A service that shares the volume may then have a stale deployment order, and must not start its program until
+    /// the stale order is repaired.
     package func hasMovedToAnotherHome(_ volumes: [String], after epoch: UInt64) -> Bool {
         func lineageID(of volume: String, on host: String) -> UInt64? {
             status(of: host)?.details.lineages?[volume]?.lineage?.id
@@ -160,7 +164,7 @@ package struct DomainVolumeView {
             }
             for volume in work.volumes where volumes.contains(volume) {
                 guard let own = lineageID(of: volume, on: list.host) else { continue }
-                // The order may arrive before the status that shows the volume on its new home.
+                // The deployment order may arrive before the new home host's status lists the volume.
                 let isUntold: Bool =
                     status(of: work.homeHost)?.details.lineages.map { $0[volume] == nil } ?? false
                 if isUntold || own == lineageID(of: volume, on: work.homeHost) { return true }
@@ -169,8 +173,8 @@ package struct DomainVolumeView {
         return false
     }
 
-    /// Returns the live hosts, other than `served`, that have a copy of the group that is more than ten minutes old. A younger
-    /// copy may be the start of a move.
+    /// Returns the live hosts, except those in `served`, whose copy of the group's volumes is more than ten minutes old. Younger
+    /// copies are left out, because such a copy may be the start of a move to that host.
     package func hostsWithStaleCopies(of group: VolumeGroup, excluding served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
@@ -212,11 +216,12 @@ extension [HostStatusAndLiveness] {
             || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
     }
 
-    /// Returns the hosts of which a majority must be alive before these workloads get their first home host. These are normally
-    /// the hosts that may run the workloads.
+    /// Returns the hosts that form the quorum for giving these workloads their first home host: a majority of the returned hosts
+    /// must be alive. These are normally the hosts that may run the workloads.
     ///
-    /// All hosts are returned if exactly half of those are alive. All hosts are also returned while an operator host runs an
-    /// earlier release: that release counts all hosts, and majorities of two different sets needn't overlap.
+    /// All hosts are returned in two cases. The first is that exactly half of the hosts that may run the workloads are alive. The
+    /// second is that an operator host runs an earlier release: that release counts all hosts, and majorities of two different
+    /// sets needn't overlap.
     package func quorumHosts(for names: [WorkloadName]) -> [HostStatusAndLiveness] {
         let invited: [HostStatusAndLiveness] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
@@ -228,8 +233,8 @@ extension [HostStatusAndLiveness] {
 }
 
 extension PlacementOrder.Subject {
-    /// Returns this order with the previous order's lease, or with a new one. A change of the home host increments the epoch,
-    /// because voters never grant one epoch to two hosts.
+    /// Returns this deployment order with the takeover lease of the previous spec `last`, or with a new lease. A change of the
+    /// home host increments the epoch, because the voters never grant a lease for the same epoch to two hosts.
     ///
     /// - Parameter now: in milliseconds since 1970.
     package func continuingLease(of last: WorkloadSpec?, at now: UInt64) -> Self {

@@ -1,4 +1,5 @@
-// A canary: a synthetic sidecar with a core and sessions but no workload. Two of them form the ends of a drill.
+// A synthetic sidecar (canary), which has a `SidecarCore` and sessions but no workload. A drill, which measures how fast flows
+// are cut, uses two canaries as its caller and callee.
 
 import Identity
 import NIOCore
@@ -9,8 +10,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Drives a canary's core the way `Driver` drives the real one, including its inputs, peer links and flows, but without any
-/// workload sockets.
+/// Runs a canary's `SidecarCore` as `Driver` runs a real sidecar's core. Handles the core's inputs, peer connections and flows,
+/// but has no workload sockets.
 final class SyntheticSidecar: PeerLinkDelegate {
     let side: FlowCutDrill.Side
     private let events: SocketEventDispatcher
@@ -18,7 +19,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
     private let credentials: CredentialSource
     private var links: [LinkID: PeerLink] = [:]
     private var ends: [FlowHandle: SyntheticStreamEnd] = [:]
-    /// The inbound flows that await the core's decision to deliver them, keyed by handle.
+    /// The peer connection and stream of each inbound flow that is waiting for `SidecarCore` to decide on its delivery.
     private var opening: [FlowHandle: (link: LinkID, stream: StreamID)] = [:]
     private var inputs: [SidecarCore.Input] = []
     private var isHandling = false
@@ -113,7 +114,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
                 id: id, target: target, credential: credentials.current, on: events, delegate: self)
         case .closeLink(let id, let reason): links.removeValue(forKey: id)?.close(reason)
         case .send(let id, let frame): send(frame, on: id)
-        // A canary has a single instance, so an offered flow is opened immediately.
+        // Treat `offerStream` like `openStream`, and open the flow immediately, because a canary has a single instance.
         case .openStream(let flow, let id, let open, let permit),
             .offerStream(let flow, let id, let open, let permit):
             openStream(flow, id, open, permit)

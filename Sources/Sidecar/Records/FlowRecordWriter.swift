@@ -127,7 +127,8 @@ final class FlowRecordWriter: @unchecked Sendable {
         }
     }
 
-    /// Returns the new backpressure state if it hasn't been reported to `pressed` yet; otherwise nil.
+    /// Returns whether the queue is under backpressure, if that has changed since the last report to the `pressed` callback.
+    /// Otherwise returns nil.
     private func takeBackpressureChange() -> Bool? {
         guard backlog.isPressed != toldPressed else { return nil }
         toldPressed = backlog.isPressed

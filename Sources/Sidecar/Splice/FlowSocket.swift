@@ -30,8 +30,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     var stack: StackConnection?
     /// The bytes to send to the peer before the socket's data, such as a PROXY protocol header.
     var preface: [UInt8] = []
-    /// Whether the socket may be passed to the callee's sidecar. False for a non-TCP socket, because this sidecar couldn't count
-    /// its bytes or reset it afterwards.
+    /// Whether the socket's descriptor may be handed over to the callee's sidecar. False for a non-TCP socket, because after the
+    /// handover this sidecar couldn't count the socket's bytes or reset it.
     var isLendable = true
     private unowned let owner: any FlowOwner
     private let events: SocketEventDispatcher
@@ -97,8 +97,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         if !isWatched { resetStream() }
     }
 
-    /// Whether the socket can be passed to another sidecar. The flow must be open, lendable and not yet joined, and have no
-    /// preface or user-space stack connection.
+    /// Whether the socket can be handed over to another sidecar now. The flow must be open, `isLendable` and not yet attached to
+    /// a stream, and must have no `preface` or user-space stack connection.
     var canBeLent: Bool {
         socket >= 0 && !isOver && link == nil && stack == nil && preface.isEmpty && isLendable
     }
@@ -177,8 +177,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
     }
 
-    /// Handles the end of the workload's input. The link has room at this point, so it has no queued data that would be lost when
-    /// the flow's permit is released.
+    /// Handles the end of the data that the workload sends. `link` has room at this point, so `link` holds no queued data that
+    /// would be lost when the flow's permit (its right to move bytes) is released.
     private func handleInputEnd(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false

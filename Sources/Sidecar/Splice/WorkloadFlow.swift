@@ -17,7 +17,7 @@ protocol StreamLink: AnyObject {
     func isStreamAccepted(_ stream: StreamID) -> Bool
     /// Returns the number of bytes that were written to the stream but are still queued in the link.
     func queuedByteCount(on stream: StreamID) -> Int
-    /// Whether the peer finishes delivering a fully received stream even after this sidecar has exited.
+    /// Whether the peer's sidecar, once it has received a whole stream, delivers the remaining data even if this sidecar exits.
     var finishesStreams: Bool { get }
 }
 
@@ -27,20 +27,23 @@ extension PeerLink: StreamLink {}
 protocol WorkloadFlow: LocalStreamHandler {
     var handle: FlowHandle { get }
 
-    /// Attaches the flow to `stream` of `link`, after which its data may be forwarded. The link checks the flow's permit.
+    /// Attaches the flow to `stream`, after which the flow's data may be forwarded. `link`, which carries the stream, checks the
+    /// flow's permit (its right to move bytes).
     func attachToStream(_ link: any StreamLink, _ stream: StreamID)
 
-    /// Closes the flow because of this sidecar's decision or a peer's reset, without reporting it to the owner. The workload sees
-    /// a reset immediately, unless the reason's `allowsDelivery` is true.
+    /// Closes the flow, because this sidecar has decided to or the peer has reset it. The `FlowOwner` isn't notified. The
+    /// workload sees a reset immediately, unless `reason.allowsDelivery` is true.
     func cut(_ reason: CloseReason)
 }
 
 /// A TCP flow, which may still have data to deliver after the program that wrote it has exited.
 protocol ConnectionFlow: WorkloadFlow {
-    /// The number of the program's bytes that would be lost if this sidecar exited now, excluding those in the link's socket.
+    /// The number of the program's bytes that would be lost if this sidecar exited now. Bytes that are already in the socket to
+    /// the peer aren't counted.
     var undeliveredByteCount: Int { get }
 
-    /// Closes the flow of an exited program if its data and FIN no longer need this sidecar. Returns whether it did.
+    /// After the program has exited, closes the flow if this sidecar is no longer needed to deliver the flow's data and FIN.
+    /// Returns whether the flow was closed.
     func closeIfFullyDelivered() -> Bool
 }
 

@@ -2,14 +2,14 @@ import Identity
 import Primitives
 import SidecarLogic
 
-/// A connection of the workload on the `slirp` datapath, which reaches the sidecar as a Unix socket.
+/// A workload's connection on the `slirp` datapath. The user-space stack passes the connection to the sidecar as a Unix socket.
 ///
-/// A Unix socket can't be reset, and its EOF looks the same when a process dies. So each side tells the other how the connection
-/// ends, and an EOF without that message is treated as a reset.
+/// A Unix socket can't be reset, and a clean close gives the same EOF as the death of a process. So the stack and the sidecar
+/// tell each other how the connection ends, and an EOF without such a message is treated as a reset.
 final class StackConnection {
     let id: StackConnectionID
     private weak var stack: StackClient?
-    /// The peer's virtual endpoint, and the workload's own endpoint.
+    /// The connection's two endpoints: `peer` is the peer's virtual address and port, and `workload` is the workload's own.
     private let peer: Endpoint
     private let workload: Endpoint
 

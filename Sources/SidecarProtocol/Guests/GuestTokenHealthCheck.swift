@@ -10,10 +10,10 @@ package struct GuestTokenHealthCheck {
         case expired
         /// None of the addresses in the token belongs to a host that admits guests any more.
         case addressesGone
-        /// A new guest can't derive the current managers from the token's trust bundle.
+        /// The domain's managers have changed, and a new guest can't derive the current managers from the token's trust bundle.
         case managersChanged
-        /// The token's manager was removed. The token stays valid only through the removal statement, which the trust bundle will
-        /// soon drop.
+        /// The token's manager was removed from the domain. The token stays valid only while the trust bundle holds the statement
+        /// of that removal, and the bundle will soon drop the statement.
         case managerRemoved
     }
 
@@ -35,7 +35,8 @@ package struct GuestTokenHealthCheck {
         token.state(in: bundle.roster, isRevoked: revoked.contains, at: now)
     }
 
-    /// Returns the hosts at the token's addresses that admit guests. A guest without saved state can join only through those addresses.
+    /// Returns the hosts that admit guests and are at an address listed in the token. A guest without saved state can join only
+    /// through the token's addresses.
     package func joinableHosts(of token: SharedGuestToken) -> [KnownHost] {
         let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
         return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }
@@ -76,7 +77,7 @@ extension SharedGuestToken {
 
     package var shortID: String { Self.shortID(terms.id) }
 
-    /// Whether a certificate that was signed for the token could still be valid.
+    /// Whether a guest certificate that was issued with this token could still be valid.
     package func mayHaveGuests(at now: WallTime) -> Bool { now < terms.expires + Limits.guestLifetime }
 
     /// Returns a description of the problem, phrased to follow the token as the subject of a sentence.

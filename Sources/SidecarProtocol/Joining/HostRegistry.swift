@@ -1,14 +1,14 @@
-// The hosts that a domain's root has admitted, and the invitations with which more may join.
+// The hosts that a domain's root has admitted, and the invitations with which more hosts may join.
 //
 // Theory of operation
 //
-//   invite ──▶ open ──admit──▶ used ──(the same key asks again: the same answer)
-//                │  ▲──(more hosts may join)  └──(another key) refused, with the names of the hosts that used it
-//                └── expired ──▶ refused
+//   An invitation is open until it expires or the allowed number of hosts has joined with it. A host that asks again with the
+//   same key gets the same answer. Another key is refused once the invitation has expired or is used up. The refusal for a used
+//   invitation names the hosts that used it.
 //
-//   Each manager's issuer writes the register to disk before it responds, so that its next process knows which
-//   join tokens are open and which were used. An invitation is identified by a proof that can only be derived from
-//   its token. The node, which talks to unauthenticated peers, therefore can't make the issuer sign for an uninvited host.
+//   Each manager's issuer writes the registry to disk before responding, so that the next issuer process knows which join tokens
+//   are open and which were used. An invitation is identified by a proof that can only be derived from its join token. The node,
+//   which talks to unauthenticated peers, therefore can't make the issuer sign for an uninvited host.
 
 import Identity
 import Primitives
@@ -23,7 +23,7 @@ package struct HostRegistry: Sendable {
         package var joined: WallTime
         /// Whether the host may have an operator key and a policy key, because its invitation allowed it to run all workloads.
         package var mayOperate = false
-        /// Whether the host may become a manager, so that its root key is admitted when it offers one.
+        /// Whether the host may become a manager. If so, the root key that the host offers is admitted.
         package var mayManage = false
 
         package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {
@@ -79,11 +79,12 @@ package struct HostRegistry: Sendable {
     /// Admits a joining host.
     ///
     /// - Parameters:
-    ///   - proof: the invitation's proof, as supplied by the node.
+    ///   - proof: the value derived from the join token that identifies the invitation, as supplied by the node.
     ///   - own: the name of this host.
     ///   - others: the names of hosts that other managers have admitted.
     ///   - managers: the key IDs of the managers' issuers.
-    ///   - former: the host as described by its expired certificate. It keeps its name, and its rights unless the invitation lists any.
+    ///   - former: a returning host, as its expired certificate describes it. The host keeps its name, and keeps its allowed
+    ///     workloads unless the invitation lists any.
     /// - Returns: the host's entry, from which its issuer certificate is built.
     package mutating func admitHost(
         _ request: IssuerCertificateRequest, proof: [UInt8], ownName own: String,
@@ -93,7 +94,8 @@ package struct HostRegistry: Sendable {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
         if let host = invitation.joined.first(where: { $0.key == request.issuerKey }) {
-            // Restore the host's entry if it is missing, as it can be after a power failure between writing the two files.
+            // Restore the host's entry if it is missing. A power failure between saving the invitations and saving the hosts can
+            // lose the entry.
             if !hosts.contains(where: { $0.key == host.key }) { hosts.append(host) }
             return host
         }
@@ -190,7 +192,8 @@ package struct HostRegistry: Sendable {
 }
 
 extension HostRegistry.Host {
-    /// Creates the entry of a host that requests a renewal. The host's expired certificate still proves the name and rights of its key.
+    /// Creates the registry entry of a host that asks to renew its issuer certificate. Although that certificate has expired, it
+    /// still proves which host name and rights belong to the host's key.
     package init(
         renewing bytes: [UInt8], _ request: IssuerCertificateRequest, _ bundle: TrustBundle, isRevoked: Bool
     )

@@ -65,7 +65,8 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     private static let hostVersion: UInt8 = 0x10
-    /// The format version of guest tokens. Earlier releases reject it, because they would otherwise join as hosts.
+    /// The format version that marks a guest token. Earlier releases reject this version; if they accepted the token, they would
+    /// join as hosts instead of guests.
     private static let guestVersion: UInt8 = 0x20
 
     private enum HeaderBits {
@@ -95,8 +96,8 @@ package struct JoinToken: Hashable, Sendable {
         guard self.addresses.count == addresses.count else { throw .malformed }
     }
 
-    /// Parses the token's addresses, with nil for an invalid one. They are parsed before the checksum is verified, because they
-    /// determine the token's length.
+    /// Parses the token's addresses, with nil in place of an invalid address. The addresses must be parsed before the checksum is
+    /// verified, because they determine the token's length.
     private static func parseAddresses(_ bytes: [UInt8]) throws(ParseError) -> (places: [Address?], end: Int)
     {
         var addresses: [Address?] = []

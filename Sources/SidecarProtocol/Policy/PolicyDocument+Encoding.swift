@@ -15,7 +15,7 @@ extension PolicyDocument {
         static let locks: UInt64 = 9
         static let freshnessKeys: UInt64 = 10
         static let settles: UInt64 = 11
-        /// Keys of the second schema. They are even, so a reader that doesn't know them skips them.
+        /// Keys added in the second policy schema. The numbers are even, which tells a reader to skip a key that it doesn't know.
         static let splits: UInt64 = 66
         static let channelRules: UInt64 = 68
         static let internet: UInt64 = 70
@@ -155,7 +155,7 @@ extension PolicyDocument {
     }
 }
 
-// MARK: - Revocations, locks, heads
+// MARK: - Encoding of revocations, identity locks and policy heads
 
 extension PolicyRevocation {
     fileprivate var item: CBOR {

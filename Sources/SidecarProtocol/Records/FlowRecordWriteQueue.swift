@@ -81,7 +81,7 @@ package struct FlowRecordWriteQueue: Sendable {
         updateBackpressureFlag()
     }
 
-    /// Counts as lost the records that were handed out and won't be retried.
+    /// Counts `records` as lost. The writer took these records from the queue, and won't retry writing them.
     package mutating func markRecordsLost(_ records: ArraySlice<FlowRecord>) {
         guard let first = records.first, let last = records.last else { return }
         takenCount = max(0, takenCount - records.count)

@@ -25,9 +25,9 @@ package struct HandshakePreamble: Hashable, Sendable {
     package enum Pattern: UInt8, Hashable, Sendable {
         case xk = 0
         case xx = 1
-        /// The NNpsk0 handshake of a joining host, which has only a join token.
+        /// The Noise NNpsk0 handshake, used by a host that is joining the domain and has only a join token.
         case invitation = 2
-        /// A callback connection: the other end has requested it, and starts the handshake.
+        /// A callback connection: the sender connects at the receiver's request, and the receiver starts the handshake.
         case called = 3
 
         /// The size of the first handshake message: an ephemeral key and, except for XX, the authentication tag of an empty

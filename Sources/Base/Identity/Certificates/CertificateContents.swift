@@ -6,7 +6,7 @@ package struct CertificateContents: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
         /// A self-signed root of the trust domain, stored in the trust bundle.
         case root = 0
-        /// A host's issuer, signed by a root.
+        /// The certificate of a host's issuer (certificate authority), signed by a root.
         case issuer = 1
         /// A workload's certificate, signed by its host's issuer.
         case leaf = 2
@@ -14,14 +14,15 @@ package struct CertificateContents: Hashable, Sendable {
         case host = 3
         /// A policy key's certificate, signed by a root; it signs policies and nothing else.
         case policy = 4
-        /// An operator key's certificate, signed by a root. The key signs only deployment orders, for the workloads that match `names`.
+        /// An operator key's certificate, signed by a root. The operator key may sign only deployment orders, and only for
+        /// workloads that match the certificate's `names`.
         case placement = 5
     }
 
     /// The digest of the executable, and who attests to it.
     package struct AttestedExecutable: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
-            /// The digest is self-reported by the sidecar.
+            /// The sidecar reported the executable's digest itself, and the issuer doesn't vouch for the digest.
             case own = 0
             /// The issuer vouches for the digest, because a launcher running as root computed it from the file that it executed.
             case issuer = 1
@@ -40,7 +41,7 @@ package struct CertificateContents: Hashable, Sendable {
         }
     }
 
-    /// The right to hold a replica of the identity's state.
+    /// The right of the certified instance to hold a replica of its workload's state store.
     package struct ReplicaAssignment: Hashable, Sendable {
         /// The replica group's 16-byte id, which all replicas of the group share.
         package var group: [UInt8]
@@ -79,7 +80,7 @@ package struct CertificateContents: Hashable, Sendable {
     /// key too.
     package var hostKeyID: [UInt8]?
 
-    /// The `keyID` of the key that signed the certificate. Set when the contents are signed.
+    /// The `keyID` of the key that signed the certificate. `signed(by:)` sets this field.
     package internal(set) var issuerKeyID: [UInt8] = []
     package internal(set) var version = StructureVersion()
     /// Fields from a later format version, preserved unchanged.
@@ -133,7 +134,8 @@ extension CertificateContents {
         static let names: UInt64 = 16
         /// A non-critical field. A reader that skips the interpreter still gets the digest of the script itself.
         static let interpreter: UInt64 = 70
-        /// A non-critical field. Earlier releases can skip it, because policies also revoke each of a host's keys individually.
+        /// A non-critical field, which a reader may ignore. Earlier releases can safely ignore the field, because policies also
+        /// revoke each of a host's keys individually.
         static let hostKeyID: UInt64 = 72
     }
 

@@ -30,9 +30,10 @@ package struct IssuerRequest: Hashable, Sendable {
     package var configurationHash: [UInt8]
     /// Whether the instance may run alongside instances of the same name that have a different configuration (`--join`).
     package var joins: Bool
-    /// Whether a runner manages the workload. A managed workload sets `joins` only during a rolling update to another version.
+    /// Whether a runner manages the workload. If so, `joins` is set only during a rolling update to another version.
     package var isKept = false
-    /// Whether the program has exited, so that the instance no longer conflicts with instances of a different configuration.
+    /// Whether the instance's program has exited. Such an instance no longer conflicts with instances of the same workload that
+    /// have a different configuration.
     package var isDraining = false
     /// Whether the workload requests the right to announce itself on its service topic.
     package var serves: Bool

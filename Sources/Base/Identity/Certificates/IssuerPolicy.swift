@@ -3,23 +3,23 @@
 // Theory of operation
 //
 //   The kernel identifies the requesting user. An issuer serves its own user, who may use any workload name, because names aren't
-//   a security boundary within one user. In system mode (as root) it also serves users to whom a root launcher has granted a
-//   name, for as long as that launcher runs. If it serves all users of the host, a root-owned file assigns names to users
-//   (`UserWorkloadRules`).
+//   a security boundary within one user. In system mode (as root) the issuer also serves users to whom a root launcher has
+//   granted a name, for as long as that launcher runs. If the issuer serves all users of the host, a root-owned file assigns
+//   names to users (`UserWorkloadRules`).
 //
-//   An instance is live while a process that received a certificate for it is running. If an instance serves or has state, a
-//   second live instance of that name needs the same configuration, or `--join`, because callers and replicas treat them as
-//   equivalent. Instances that only make calls may differ freely, and an instance started with `--join` excludes no others.
-//   Renewing an instance's own certificate never conflicts.
+//   An instance is live while a process that received a certificate for it is running. If an instance accepts connections or has
+//   state, a second live instance of that name needs the same configuration, or `--join`, because callers and replicas treat both
+//   as equivalent. Instances that only make calls may differ freely, and an instance started with `--join` doesn't block other
+//   instances. Renewing an instance's own certificate never conflicts.
 //
-//   A managed workload is updated one instance at a time, so two versions of one name run here for a while. Such an instance also
-//   joins, but still excludes other configurations.
+//   A managed workload is updated one instance at a time, so two versions of one name run here for a while. An instance in such
+//   an update is admitted as if it had `--join`, but still blocks instances with other configurations.
 //
-//   A certificate's executable digest is self-reported by the requester (`own`), unless a root launcher's grant contains the
-//   same digest, in which case the issuer attests to it.
+//   A certificate's executable digest is self-reported by the requester (`own`). If a root launcher's grant contains the same
+//   digest, the issuer attests to the digest instead.
 //
-//   A workload whose name its launcher generated gets a certificate without the right to announce itself: it can make calls, but
-//   can't be discovered.
+//   If the launcher generated a workload's name, the workload's certificate has no right to announce itself. Such a workload can
+//   make calls, but can't be discovered.
 
 import Primitives
 
@@ -33,7 +33,7 @@ package struct IssuerPolicy: Sendable {
     struct LiveInstance: Sendable {
         var workload: WorkloadName
         var configurationHash: [UInt8] = []
-        /// Whether peers may connect to the instance, because it serves or has state.
+        /// Whether peers may connect to the instance, because the instance offers a service or has replicated state.
         var isSought = false
         /// Whether a user started the instance with `--join`.
         var hasJoined = false
@@ -46,11 +46,11 @@ package struct IssuerPolicy: Sendable {
     private let leafLifetime: MonotonicTime.Duration
     let instancesMaximum: Int
     let grantsMaximum: Int
-    /// The newest policy version that the issuer has persisted; nil before the first policy. It is sent with each certificate, so
-    /// that a new sidecar can't be given an older policy.
+    /// The newest policy version that the issuer has persisted; nil before the first policy. The issuer sends this version with
+    /// each certificate, so that a new sidecar can't be given an older policy.
     package var policyHead: PolicyHead?
-    /// The rules for which user may run which workloads, if the issuer serves all users of the host. Nil if other users are
-    /// served only through launchers' grants.
+    /// The rules that say which user may run which workloads. Set if the issuer serves all users of the host. Nil if other users
+    /// get certificates only for the workload names that a launcher has granted them.
     package var userNames: UserWorkloadRules?
     var instances: [InstanceID: LiveInstance] = [:]
     var grants: [WorkloadNameGrant: Set<Process>] = [:]
@@ -202,8 +202,9 @@ package struct IssuerPolicy: Sendable {
         isSystem && grants.keys.contains { $0.userID == userID && $0.workload == workload }
     }
 
-    /// Returns the executable field for a certificate. The issuer attests to the digest only if a root launcher's grant for this
-    /// user names the same executable. The user's own processes, including the sidecar, could claim any digest.
+    /// Returns the certificate field with the executable's digest. The issuer attests to the digest only if a root launcher has
+    /// granted the workload name to this user for the same executable. The request alone isn't proof, because the user's own
+    /// processes, including the sidecar, could claim any digest.
     private func executableField(
         for request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
     ) -> CertificateContents.AttestedExecutable? {

@@ -11,7 +11,8 @@ package struct IssuerKeyMaterial: Sendable {
     package var issuerCertificate: Certificate
     /// The key pair of the domain's first root. Set only on the host that created a local domain.
     package var rootKey: SigningKeyPair?
-    /// The root key pair of a host that has joined a domain. It may sign once the trust bundle admits it as a manager's root.
+    /// This host's own root key pair, if the host has joined a domain. The key may sign once the trust bundle lists it as a
+    /// manager's root.
     package var managerKey: SigningKeyPair?
 
     /// The root key with which this host acts as a manager; nil if it isn't a manager.
@@ -58,9 +59,10 @@ extension IssuerKeyMaterial {
         return try contents.signed(by: rootKey)
     }
 
-    /// Returns whether this host should renew its issuer certificate itself, which only a manager can do. Renewal is due at half
-    /// the lifetime, if the certificate isn't valid by this host's clock, or if the roster may soon drop the root that signed it.
-    /// A manager that joined the domain waits somewhat longer, so that the signing root can renew the certificate first.
+    /// Returns whether this host should renew its own issuer certificate, which only a manager can do. Renewal is due in three
+    /// cases: half the lifetime has passed, the certificate isn't valid by this host's clock, or the list of managers may soon
+    /// drop the root that signed the certificate. A manager that joined the domain waits somewhat longer than half the lifetime,
+    /// so that the signing root can renew the certificate first.
     package func shouldSelfRenewIssuer(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
         if bundle.roster.mayDropRemovedRootSoon(issuerCertificate.issuerKeyID) { return true }

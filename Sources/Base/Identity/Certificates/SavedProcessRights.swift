@@ -156,7 +156,7 @@ extension IssuerPolicy {
         return (held, grants.compactMap { $0.value.contains(process) ? $0.key : nil })
     }
 
-    /// Restores the rights that a previous issuer saved for a process that is still running.
+    /// Restores the instances and workload name grants of a process that is still running, as a previous issuer process saved them.
     package mutating func restore(_ rights: SavedProcessRights, to process: Process) {
         for saved in rights.instances where instances.count < instancesMaximum {
             instances[

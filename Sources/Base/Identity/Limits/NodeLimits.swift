@@ -15,7 +15,8 @@ extension Limits {
     package static let nodeSubscriptionsMaximum = 512
     package static let nodeAnnouncementsMaximum = 8192
     package static let nodeCertificatesMaximum = 8192
-    /// The maximum number of instances whose incarnations and tombstones a node remembers. Above it, terminated instances are evicted.
+    /// The maximum number of instances for which a node remembers the incarnation (sidecar number) and tombstone (notice of the
+    /// instance's end). Above this limit, terminated instances are evicted.
     package static let nodeInstancesMaximum = 8192
     /// The maximum number of announcements that wait for their certificate to arrive, and how long each may wait.
     package static let nodeWaitingAnnouncementsMaximum = 256
@@ -36,15 +37,16 @@ extension Limits {
     package static let firstCertificateTimeout = MonotonicTime.Duration.seconds(25)
     /// The timeout for a certificate renewal, which is then retried.
     package static let certificateTimeout = MonotonicTime.Duration.seconds(10)
-    /// The delay before a sidecar that finds no node requests that one be started; it doubles each time. The sidecar of a running
-    /// program uses a random delay within the spread instead, because all sidecars of a host may lose their node together.
+    /// How long a sidecar that finds no node waits before it asks for one to be started. The delay doubles each time. The sidecar
+    /// of a running program waits a random time within `nodeRequestSpread` instead, because all sidecars of a host may lose their
+    /// node at once.
     package static let nodeRequestDelay = MonotonicTime.Duration.milliseconds(100)
     package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpreadMaximum = MonotonicTime.Duration.seconds(30)
     /// The maximum size of the state file that a node saves for its successor.
     package static let nodeMemoryBytesMaximum = 32 << 20
-    /// The number of bytes by which the node's state file may exceed twice its compacted size before it is compacted again.
+    /// The node's state file is compacted again once it exceeds twice its compacted size plus this many bytes.
     package static let nodeMemoryBytesAdded = 1 << 20
     /// The maximum numbers of live instances that an issuer tracks, and of grants that launchers have made to other users.
     package static let issuerInstancesMaximum = 8192
@@ -57,12 +59,13 @@ extension Limits {
 
     /// The maximum size of an encrypted record between nodes. A record has room for a chain of two certificates.
     package static let nodeRecordBytesMaximum = 4_096
-    /// The rate limit for a neighbour's records: the burst, and the refill per second.
+    /// The rate limit for the records that a neighbouring node sends: the burst size, and then the refill per second.
     package static let nodeRecordsBurst = 32_768
     package static let nodeRecordsPerSecond: UInt64 = 1_024
     /// The maximum number of seed addresses of one node.
     package static let nodeSeedsMaximum = 64
-    /// The maximum numbers of established connections to other nodes, and of accepted connections that are still in their handshake.
+    /// `neighboursMaximum` limits the established connections to other nodes. `neighbourHandshakesMaximum` limits the accepted
+    /// connections that are still in their handshake.
     package static let neighboursMaximum = 128
     package static let neighbourHandshakesMaximum = 64
     /// The maximum number of bytes queued for one neighbour. The queue has room for one copy of everything that a node stores.
@@ -70,7 +73,7 @@ extension Limits {
     /// The delay between attempts to reach a seed; doubled each time.
     package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)
     package static let seedDelayMaximum = MonotonicTime.Duration.seconds(10)
-    /// The minimum duration of a successful connection. A connection that closes sooner counts as refused.
+    /// How long a connection to another node must last to count as successful. A connection that closes sooner counts as refused.
     package static let seedMeetingMinimum = MonotonicTime.Duration.seconds(1)
 
     /// Up to this many hosts are fully connected; in a larger domain each has a few neighbours.

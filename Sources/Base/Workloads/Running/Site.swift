@@ -1,4 +1,5 @@
-// An entry of `site`: the names at which browsers reach a workload on every host. Changing it doesn't restart the workload.
+// An entry of the config key `site`: the host names at which browsers reach a workload on every host. Changing a site doesn't
+// restart the workload.
 
 import Identity
 import Primitives
@@ -36,7 +37,8 @@ package struct Site: Hashable, Sendable {
     package var httpsPort: UInt16 = 443
 
     package var from: [IPNetwork] = []
-    /// The credentials, each as `USER:PASSWORD`. A deployment order has bcrypt hashes instead of the passwords.
+    /// The credentials of the site's users, each as `USER:PASSWORD`. In a deployment order, each password is replaced by its
+    /// bcrypt hash.
     package var passwords: [String] = []
     /// The oauth2-proxy that authenticates clients, as `WORKLOAD:PORT`; empty for none.
     package var login = ""
@@ -53,7 +55,7 @@ package struct Site: Hashable, Sendable {
     package var resolver = ""
     /// The paths given in the config for the keys `certificate`, `key` and `trust`.
     package var files: [String: String] = [:]
-    /// The contents of `files`. Set by `mesh`, never by a config file.
+    /// The contents of the files whose paths are in `files`. The `mesh` command fills this in; a config file never does.
     package var contents: [String: String] = [:]
 
     package init() {}

@@ -1,4 +1,4 @@
-// The identities and configurations of the two synthetic workloads (canaries) that a drill uses.
+// The identities and configurations of the two synthetic workloads (canaries) in a drill, which measures how fast flows are cut.
 
 import Identity
 import Primitives
@@ -17,7 +17,8 @@ package struct CanaryPair: Sendable {
 
     package let caller: Canary
     package let callee: Canary
-    /// The port to which canary flows connect. A second port stays permitted throughout, so that the session stays open.
+    /// The port to which the drill's flows connect. `otherPort` stays permitted throughout the drill, so that the session between
+    /// the two sidecars stays open.
     package static let port = ServicePort(1, .tcp)
     private static let otherPort: UInt16 = 2
 

@@ -24,7 +24,7 @@ package struct FlowCutDrill: Sendable {
         case wait
         /// Open this number of canary flows.
         case open(Int)
-        /// Withdraw the permission on this side, calling `recordPermissionWithdrawal` immediately beforehand.
+        /// Withdraw the caller's or the callee's permission for the flows. Call `recordPermissionWithdrawal` immediately beforehand.
         case withdraw(Side)
         /// Restore the permission.
         case restore(Side)
@@ -54,9 +54,9 @@ package struct FlowCutDrill: Sendable {
     private var side = Side.caller
     /// For each flow, the nanoseconds from the withdrawal until both ends were cut.
     package private(set) var samples: [UInt64] = []
-    /// The longest time from a withdrawal to a flow's last transferred byte, in nanoseconds.
+    /// The longest time from withdrawing the permission until a flow transferred its last byte, in nanoseconds.
     package private(set) var lastByteMaximum: UInt64 = 0
-    /// The number of bytes transferred at an end after it was cut, which should be zero.
+    /// The number of bytes that a caller or callee transferred after its end of the flow was cut. This should be zero.
     package private(set) var bytesAfterCut: UInt64 = 0
 
     package init(samples: Int, at now: MonotonicTime) {
@@ -102,7 +102,7 @@ package struct FlowCutDrill: Sendable {
             return .open(min(Limits.drillFlowsMaximum, wanted - samples.count))
         case .opening:
             guard !canaries.values.contains(where: { $0.cutAt != [nil, nil] }) else {
-                // Start over, because the flows were opened while the caller's view of its permission was stale.
+                // Start over, because the caller opened the flows while its knowledge of its permission was out of date.
                 enterPhase(.preparing, at: now)
                 return .wait
             }
@@ -152,7 +152,7 @@ package struct FlowCutDrill: Sendable {
     }
 }
 
-/// Order statistics of a drill's samples.
+/// The median, 99th percentile and maximum of the times that a drill has measured.
 package struct DrillStatistics: Hashable, Sendable {
     package let samples: Int
     /// The median in nanoseconds. Percentiles use the nearest-rank method, so each is an actual sample.

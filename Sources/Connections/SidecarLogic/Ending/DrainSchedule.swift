@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   The kernel delivers a socket's queued data after its program has exited, and the sidecar must do the same. The sidecar's
-//   driver measures the backlog repeatedly, and this value decides whether to keep waiting.
+//   The kernel delivers a socket's queued data after the program has exited, and the sidecar must do the same. The sidecar's
+//   driver repeatedly measures the undelivered data (`DrainBacklog`), and `DrainSchedule` decides whether to keep waiting.
 //
-//   The sidecar keeps running while data is being delivered. Work whose completion can't be measured gets one second: datagrams,
-//   a FIN without data, and streams to sidecars of earlier releases, which drop their buffers when the session closes.
+//   The sidecar keeps running while data is being delivered. Traffic whose delivery can't be measured gets one second: datagrams,
+//   a FIN without data, and streams to sidecars of earlier releases. Those sidecars drop their buffers when the session closes.
 
 import Identity
 import Primitives
@@ -16,7 +16,7 @@ package struct DrainBacklog: Hashable, Sendable {
     /// The number of connections that haven't finished.
     package var connections: Int
     package var bytes: Int
-    /// Whether there is work whose completion can't be measured, which gets a fixed grace period.
+    /// Whether there is traffic whose delivery can't be measured, such as datagrams. Such traffic gets a fixed grace period.
     package var needsGrace: Bool
 
     package init(connections: Int = 0, bytes: Int = 0, needsGrace: Bool = false) {
@@ -38,7 +38,7 @@ package struct DrainSchedule: Sendable {
         case limitReached
         /// The launcher has received a stop signal or has exited.
         case interrupted
-        /// The launcher is of an earlier release, and kills its sidecar three seconds after the program's exit.
+        /// The launcher is from an earlier mesh release, which kills the sidecar three seconds after the program's exit.
         case earlierLauncher
     }
 

@@ -1,12 +1,12 @@
-// Connections to a callee's HTTP port, whose requests the HTTP process balances.
+// Load balancing of the requests on connections to a callee's HTTP port. The sidecar's HTTP process does the balancing.
 //
 // Theory of operation
 //
 //       the program's connection ──▶ HTTP process ──▶ one upstream flow for each instance that it uses
 //
-//   A balanced connection has no permit and no records, because none of its bytes leave this host by themselves. Each upstream is an
-//   ordinary outbound flow with the connection's addresses. The process names the instance that it prefers, but the flow is
-//   authorized here, and moves or waits like any other.
+//   The program's (balanced) connection has no permit and no flow records, because its bytes leave this host only through the
+//   upstream flows. Each upstream is an ordinary outbound flow with the connection's addresses. The HTTP process names the
+//   instance that it prefers, but `SidecarCore` authorizes the flow, and the flow moves or waits like any other.
 
 import Identity
 import Primitives
@@ -26,11 +26,11 @@ extension SidecarCore {
     }
 
     package enum BalancingEffect: Equatable {
-        /// Start the HTTP process, and reply with its `state`.
+        /// Start the HTTP process, and report the result with the input `BalancingInput.state`.
         case start
-        /// Set the route with this number, or remove it.
+        /// Set the HTTP process's routing table with this number, or remove the table if the value is nil.
         case route(Int, RequestRoutingTable?)
-        /// Pass the connection's bytes to the HTTP process.
+        /// Pass the bytes of the program's connection to the HTTP process, to be balanced with routing table number `route`.
         case connection(FlowHandle, route: Int)
     }
 
@@ -104,8 +104,8 @@ extension SidecarCore {
         return true
     }
 
-    /// Lets the flows that are waiting for the HTTP process continue without it. The launcher starts no process after the program
-    /// has exited.
+    /// Lets the flows that are waiting for the HTTP process to start continue without that process. Called after the program has
+    /// exited, because the launcher then starts no more processes.
     mutating func stopAwaitingBalancer() {
         if balancing.state == .starting { handleBalancingInput(.state(.unavailable)) }
     }
@@ -127,7 +127,8 @@ extension SidecarCore {
         routeOutboundFlow(id, flow)
     }
 
-    /// Returns the instance that the HTTP process has chosen, if it can take the flow.
+    /// Returns the peer connection to the callee instance that the HTTP process has chosen, or nil if that instance can't take
+    /// the flow.
     mutating func preferredInstanceLink(of flow: Flow) -> LinkID? {
         guard let link = flow.route.preferred, !flow.refusals.contains(link),
             sessions(of: flow.workload, in: flow.route.subset).contains(link),
@@ -205,7 +206,8 @@ extension SidecarCore {
         updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
             $0.addRequestSummary(summary, at: $1)
         }
-        // Probe the peer. If its host has failed, requests on open flows would otherwise wait until the lease expires.
+        // Probe the peer if requests are unanswered. If the peer's host has failed, requests on open flows would otherwise wait
+        // until the flows' permission (lease) expires.
         if summary.hasUnanswered { startAwaitingPeerReply(on: summary.link) }
     }
 }

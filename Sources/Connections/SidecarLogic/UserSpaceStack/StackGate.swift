@@ -79,9 +79,10 @@ package struct StackGate: Sendable {
     package enum Effect: Equatable, Sendable {
         /// Pass the frame just received to libslirp. A socket that libslirp opens while handling it belongs to this flow.
         case input(StackFlow)
-        /// Like `input`, for a flow's first frame. If libslirp opens no socket, the I/O layer must call `handleSocketOpenFailure`.
+        /// Pass a flow's first frame to libslirp, as `input` does for other frames. If libslirp opens no socket, the I/O layer
+        /// must call `handleSocketOpenFailure`.
         case open(StackFlow)
-        /// Pass this frame to libslirp as if the workload had sent it.
+        /// Pass these bytes to libslirp as an Ethernet frame, as if the workload had sent the frame.
         case inject([UInt8], StackFlow?)
         /// Configure libslirp to forward connections to this virtual address to the stack's Unix socket.
         case forward(IPv4Endpoint)
@@ -105,7 +106,7 @@ package struct StackGate: Sendable {
     /// The number of sockets that libslirp has open.
     package private(set) var socketCount = 0
 
-    // Connections to virtual addresses.
+    // The state of connections to virtual addresses. `held` has the SYNs that are waiting for the sidecar's decision.
     var held: [StackFlow: HeldSYN] = [:]
     var questions: [StackConnectionID: StackFlow] = [:]
     var nextQuestion: UInt64 = 1
@@ -117,19 +118,19 @@ package struct StackGate: Sendable {
     /// The virtual endpoints whose connections are admitted without asking the sidecar, and the external DNS servers whose
     /// queries the sidecar answers.
     var served: Set<IPv4Endpoint> = []
-    /// The mesh and egress connections that have finished, and that libslirp may not have freed yet.
+    /// The finished connections, to virtual addresses or to egress destinations, that libslirp may not have freed yet.
     var finished: [StackFlow] = []
     var fragments = FragmentAssembler()
 
     // The mesh and egress connections that are closing.
     var closings: [StackFlow: TCPShutdownState] = [:]
-    /// The connections whose FIN or reset is withheld until the data before it has been delivered.
+    /// The connections whose FIN or reset is held back until all earlier data has been delivered.
     package internal(set) var flowsUnderReview: Set<StackFlow> = []
     /// Whether the sidecar confirms FINs and understands reports of how connections closed. A sidecar of release 0.3.0 or earlier
     /// doesn't.
     package var exchangesEnds = false
 
-    // Whether the sidecar's pending commands have been read for the current frame.
+    // Whether the current frame was resubmitted after the sidecar's pending commands were read (`Effect.hearSidecar`).
     var hasHeard = false
     var allowances: [EgressAllowListKey: EgressAllowListKey.ValidityPeriod] = [:]
     var ranges: [EgressRange: EgressAllowListKey.ValidityPeriod] = [:]
@@ -137,7 +138,8 @@ package struct StackGate: Sendable {
     var associationCount = 0
     /// The destination ports that the workload has sent datagrams to, per source port and destination host.
     var asked: [StackFlow: [UInt16]] = [:]
-    /// Reports of flows that were opened by frames from libslirp. They are sent at the next `tick` or revocation.
+    /// Deferred reports about flows that were opened by a frame from libslirp, such as a UDP reply from another port. The reports
+    /// are sent at the next `tick` or revocation.
     var lateReports: [StackReport] = []
     var eviction = UDPAssociationEvictor()
     var refusals = EgressRefusalAggregator()
@@ -163,8 +165,9 @@ package struct StackGate: Sendable {
 
     /// Filters a frame from the workload.
     ///
-    /// - Parameter hasHeard: false for a new frame, and true if the frame is resubmitted after `hearSidecar`. Permissions and
-    ///   frames arrive on different descriptors, so a permission sent before the frame may not have been read yet.
+    /// - Parameter hasHeard: false for a new frame; true if the frame is resubmitted after the sidecar's pending commands were
+    ///   read (`Effect.hearSidecar`). The sidecar's permissions and the frames arrive on different descriptors, so a permission
+    ///   that was sent before the frame may still be unread.
     package mutating func filterWorkloadFrame(
         _ frame: RawSpan, at now: MonotonicTime, hasReadCommands hasHeard: Bool, effects: inout [Effect]
     ) {
@@ -290,7 +293,7 @@ package struct StackGate: Sendable {
             source: IPv4Endpoint(configuration.own, flow.sourcePort), destination: flow.destination)
     }
 
-    // MARK: libslirp socket events
+    // MARK: Sockets that libslirp opens and closes
 
     /// Records that libslirp opened a socket while handling a frame of `flow`. For a connection to a virtual address, returns the
     /// ID under which it was admitted. The I/O layer must then accept the socket's other end.
@@ -304,7 +307,8 @@ package struct StackGate: Sendable {
             connections[flow] = VirtualIPConnection(id: opening.id, numbers: opening.numbers)
             return opening.id
         }
-        // Reopen the egress flow if libslirp has just closed an old connection with the same addresses and is starting the next one.
+        // The egress flow is missing if libslirp has just closed an old connection with the same addresses, and is now starting
+        // the next connection. Reopen the flow in that case.
         if egress[flow] == nil { openEgressFlow(flow, at: now, effects: &effects) }
         return nil
     }

@@ -1,10 +1,11 @@
-// An authenticated connection between two hosts, on which each knows which workloads the other may run and operate.
+// An authenticated connection between two hosts. Each host knows which workloads the other host may run and operate.
 //
 // Theory of operation
 //
-//   Any host may name a workload `mesh/…`, so the sidecars' session proves only membership in the domain. Inside it the two ends
-//   run Noise NN, and sign the handshake hash with their issuer keys, and with their operator keys if they have one. The
-//   certificates of these keys list the workloads whose data a host may store or make decisions about.
+//   The connection runs inside a session between two sidecars. Any host may name a workload `mesh/…`, so that session proves only
+//   membership in the domain. The two hosts therefore run a Noise NN handshake inside the session. Each host signs the handshake
+//   hash with its issuer key, and with its operator key if it has one. The certificates of these keys list the workloads whose
+//   data the host may store or make decisions about.
 
 import AgentLogic
 import Glibc
@@ -64,7 +65,7 @@ package final class HostLink {
     /// A reference to the helper workload whose sidecar carries this link. The reference keeps that workload running.
     private var carrier: AnyObject?
     private let isCaller: Bool
-    /// The peer's verified certificates: its issuer's, then its operator key's.
+    /// The peer's verified certificates: first the issuer certificate, then the operator key's certificate.
     private var proved: [Certificate] = []
 
     /// Connects to `host`. A job of the host agent connects through the `SharedHostDialer`; otherwise a separate workload is started

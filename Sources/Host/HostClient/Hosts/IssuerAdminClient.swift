@@ -40,7 +40,7 @@ package enum IssuerAdminClient {
 }
 
 extension CommandError {
-    /// Parses a text of the form `problem; fix`.
+    /// Creates an error from a refusal message of the form `problem; fix`.
     package init(refusal: String) {
         let parts = refusal.split(separator: ";", maxSplits: 1).map { String($0.drop { $0 == " " }) }
         self.init(parts.first ?? "refused", fix: parts.count > 1 ? parts[1] : "see the node's log")

@@ -58,9 +58,9 @@ package enum ReservedNamespace {
 }
 
 extension WorkloadName {
-    /// Returns whether listings omit this workload because it is one of mesh's own.
+    /// Returns whether listings omit this workload because it is a system workload, in the reserved namespace `mesh`.
     ///
-    /// - Parameter intruders: the users' workloads in the reserved namespace, which stay visible.
+    /// - Parameter intruders: the workloads that users have deployed in the reserved namespace. These stay visible.
     package func isHiddenFromListings(except intruders: Set<WorkloadName>) -> Bool {
         IdentityPattern.meshOwn.matches(self) && !intruders.contains(self)
     }

@@ -16,7 +16,7 @@ extension ComposeProject {
     /// The named volumes, except those that `driver_opts` maps to a host directory or to tmpfs.
     package var namedVolumes: [NamedVolume] { declaredVolumes(withDriverOptions: false) }
 
-    /// The volumes that `driver_opts` maps to a host directory or to tmpfs.
+    /// The named volumes whose `driver_opts` setting puts their data in a host directory or on tmpfs.
     package var redirectedVolumes: [NamedVolume] { declaredVolumes(withDriverOptions: true) }
 
     private func declaredVolumes(withDriverOptions withOptions: Bool) -> [NamedVolume] {

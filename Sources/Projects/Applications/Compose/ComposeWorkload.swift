@@ -10,7 +10,7 @@ package struct ComposeWorkload: Sendable {
         case whenMissing
         case always
         case never
-        /// The image is built even if it already exists.
+        /// Build the image instead of pulling it, even if the image already exists.
         case builds
     }
 
@@ -47,7 +47,7 @@ package struct ComposeWorkload: Sendable {
         package let isReadOnly: Bool
     }
 
-    /// A volume that an image declares, and that has a name because services share it.
+    /// A volume that a service's image declares. The volume is given a name because several services share it.
     package struct ImageVolume: Hashable, Sendable {
         package let owner: WorkloadName
         package let target: String
@@ -57,7 +57,7 @@ package struct ComposeWorkload: Sendable {
             self.target = target
         }
 
-        /// The volume's name, formed from the owner's name and the mount point.
+        /// The volume's name, formed from the name of the `owner` workload and the mount path, such as `db_var_lib_data`.
         package var name: String {
             let location = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
             return owner.name + (location.hasPrefix("_") ? location : "_" + location)
@@ -103,14 +103,16 @@ package struct ComposeWorkload: Sendable {
     /// workload. Empty if the namespace isn't shared.
     package var members: [ComposeWorkload] = []
     package var networks: [NetworkMembership] = []
-    /// The `x-mesh` keys inherited from the file's top level or from a volume. They apply only if the service has data.
+    /// The `x-mesh` keys that the service inherits from the compose file's top level or from a volume. These keys apply only if
+    /// the service has data.
     package var inheritedKeys: Set<String> = []
-    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`. Set only if the set's members have no start order that
-    /// would make them update one at a time.
+    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`. Nil if the set's members start in a fixed sequence,
+    /// which already makes them update one at a time.
     package var parallelSet: String?
-    /// The `calls` entries that let the workload's instances reach each other, once each instance has its own address.
+    /// The `calls` entries that let the workload's instances connect to each other. The entries apply once each instance has its
+    /// own address.
     package var ownCalls: [WorkloadConfiguration.CallRule] = []
-    /// See `InstanceAddressInfo.listNames`.
+    /// The first labels of the DNS names that resolve to a list of the workload's instances. See `InstanceAddressInfo.listNames`.
     package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
@@ -184,8 +186,8 @@ extension ComposeHostFacilities {
 }
 
 extension Set<ServicePort> {
-    /// Returns a free port from `find` that isn't in this set. The set holds the ports that the files publish, on which nothing
-    /// may be listening yet.
+    /// Calls `find` until it returns a free port that isn't in this set. The set holds the ports that the project's files
+    /// publish, which can look free because nothing may be listening on them yet.
     func freePortNotInSet(
         in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
     ) -> UInt16? {
@@ -193,7 +195,7 @@ extension Set<ServicePort> {
         for _ in 0...count {
             guard let port = find(rest) else { return nil }
             guard contains(ServicePort(port, flowProtocol)) else { return port }
-            // Retry with the full range, because the kernel then chooses a different port each time.
+            // If the range covers all ports, retry without narrowing it, because the kernel then chooses a different port each time.
             if rest == 1...UInt16.max { continue }
             guard port < rest.upperBound else { return nil }
             rest = port + 1...rest.upperBound

@@ -17,8 +17,8 @@ extension PodReader {
         for item in containers {
             var program = try readContainerAsProgram(item)
             program.needs = initDependencies
-            // Don't restart a Job's containers individually unless its policy is `OnFailure`, because a failed Job is retried as
-            // a whole.
+            // Restart a Job's containers individually only if `restartPolicy` is `OnFailure`. Otherwise a failed Job is retried
+            // as a whole.
             program.restart =
                 restartPolicy == "OnFailure" ? .onFailure : isJob ? .never : configuration.restart
             programs.append(program)
@@ -33,7 +33,8 @@ extension PodReader {
             program.needs = initDependencies
             program.isHelper = item["restartPolicy"]?.text == "Always"
             program.restart = program.isHelper ? .always : restartPolicy == "Never" ? .never : .onFailure
-            // Exclude an ordinary init container's limits from the sum, because it has exited before the other containers start.
+            // Leave this container out of the sum of the Pod's resource limits, unless it keeps running. An ordinary init
+            // container has exited before the other containers start.
             if !program.isHelper { containerLimits.removeLast() }
             firstPrograms.append(program)
         }

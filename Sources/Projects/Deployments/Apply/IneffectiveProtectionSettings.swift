@@ -1,5 +1,5 @@
-// Finds data protection settings that have no effect. `mesh plan` and `mesh apply` warn about each setting. The deployment order
-// stores the warnings, so that `mesh check` fails until the file is fixed.
+// Finds data protection settings (`copies`, `backup`, `takeover`) that have no effect. `mesh plan` and `mesh apply` warn about
+// each such setting. The workload's deployment order stores the warnings, so that `mesh check` fails until the file is fixed.
 
 import AgentLogic
 import Applications
@@ -14,10 +14,11 @@ package enum IneffectiveProtectionSettings {
     /// The maximum number of ignored settings stored for one workload.
     package static let maximum = 16
 
-    /// Returns the `copies`, `backup` and `takeover` settings that don't cover all of their workload's data, or that conflict.
+    /// Returns, per workload, errors for the `copies`, `backup` and `takeover` settings that conflict or don't cover all of the
+    /// workload's data.
     ///
-    /// - Parameter isInDomain: whether the host is in a domain. A service that runs on every host is backed up only on a
-    ///   standalone host.
+    /// - Parameter isInDomain: whether this host is in a domain. A service that is set to run on every host is backed up only if
+    ///   this host is standalone.
     package static func coverageGaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
         -> [WorkloadName: [ConfigurationError]]
     {
@@ -27,7 +28,7 @@ package enum IneffectiveProtectionSettings {
         }
         let members = workloads.map { workload in
             var spec = workload.spec
-            // On a standalone host, generated volumes also group services together.
+            // Services that share volumes form a group. On a standalone host, the volumes that mesh generates for files count too.
             spec.volumes = isInDomain ? workload.dataVolumes : workload.volumes
             spec.placement.home = ""
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
@@ -84,7 +85,8 @@ package enum IneffectiveProtectionSettings {
         ]
     }
 
-    /// Returns the findings for `mesh check`. Recomputes the coverage gaps, because the orders of earlier releases don't store them.
+    /// Returns the findings for `mesh check`. Calls `coverageGaps` again, because deployment orders from earlier releases don't
+    /// store its warnings.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         var found: [ConfigurationError: String] = [:]

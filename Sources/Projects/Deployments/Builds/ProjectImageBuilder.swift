@@ -76,8 +76,8 @@ struct ProjectImageBuilder {
                 } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
         }
         var image = try store.fetchAndStore(try buildah.exportImage(name), as: name)
-        // Inherit the base image's health check here, because mesh stores it outside the OCI configuration, where buildah doesn't
-        // see it.
+        // Copy the base image's health check to the built image. buildah can't do this, because mesh stores health checks outside
+        // the OCI configuration, where buildah doesn't see them.
         if image.healthCheck == nil, let base = dockerfile?.healthCheckBaseImage(of: order.target),
             let check = bases[base]?.image?.healthCheck
         {
@@ -110,8 +110,8 @@ struct ProjectImageBuilder {
 
     private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
 
-    /// Returns the base images by their names in the Dockerfile, and first builds those that the project builds. buildah fetches
-    /// any base that has no stored image.
+    /// Returns the base images, keyed by their names in the Dockerfile. A base image that this project builds is built first.
+    /// buildah itself fetches any base image that has no stored image in the result.
     private mutating func resolveBaseImages(
         of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
     ) throws(CommandError) -> Bases {

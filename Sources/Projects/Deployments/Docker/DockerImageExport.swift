@@ -18,8 +18,9 @@ package struct DockerImageExport {
         (self.name, self.digest, self.tags) = (name, digest, tags)
     }
 
-    /// Returns the stored image, fetching it from another host if this host lacks it. If the digest isn't available from the
-    /// domain, returns the image that currently has the name. Returns nil if there is none, or if the fetch fails.
+    /// Returns the image from mesh's store, and fetches it from another host if this host lacks it. If `digest` isn't available
+    /// from the domain, returns the image that currently has the name `name`. Returns nil if there is no such image, or if the
+    /// fetch fails.
     package func storedImage(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }

@@ -17,7 +17,8 @@ package struct MountClassification {
     package private(set) var all: [(workload: WorkloadName, mount: Mount)] = []
     /// The reason for a mount's role, by host path. See `MountRoles`.
     package private(set) var reasons: [String: String] = [:]
-    /// The volumes of existing bind mounts that a wider bind mount now contains. Maps `NAMESPACE/NAME` to the wider mount's path.
+    /// The volumes of existing bind mounts whose paths now lie inside another bind mount. Maps the volume's `NAMESPACE/NAME` to
+    /// the path of the enclosing mount.
     package private(set) var absorbed: [String: String] = [:]
 
     package init() {}
@@ -44,7 +45,8 @@ package struct MountClassification {
             for (index, mounts) in zip(indices, roles.mounts) {
                 MountClassification.storeMounts(mounts, into: &workloads[index])
                 all += mounts.map { (workloads[index].spec.workload, $0) }
-                // Add the spec, so that later projects in the same apply see its directories as in use.
+                // Add this workload's spec to the known specs, so that later projects in the same `mesh apply` see its
+                // directories as in use.
                 surroundings.standing.append(workloads[index].spec)
             }
             reasons.merge(roles.reasons) { first, _ in first }
@@ -52,8 +54,8 @@ package struct MountClassification {
         }
     }
 
-    /// Throws if a symbolic link points out of a writable bind mount. Secrets, env files and build contexts are checked too,
-    /// because their content also reaches workloads.
+    /// Throws if a symbolic link inside a writable bind mount points outside that mount. The paths of secrets, env files and
+    /// build contexts are checked too, because their content also reaches workloads.
     package static func rejectSymlinkEscapes(
         of workloads: [AppliedWorkload], _ compose: LoadedComposeProject?, _ directories: MeshPaths
     ) throws(CommandError) {
@@ -77,8 +79,8 @@ package struct MountClassification {
     }
 
     private static func storeMounts(_ mounts: [Mount], into workload: inout AppliedWorkload) {
-        // Explicitly record writable mounts that have the `host` role. Other hosts can't tell that a path is a socket or device
-        // here, and would treat it as data.
+        // Store writable mounts that have the `host` role explicitly in the spec. Other hosts can't tell that a path is a socket
+        // or device on this host, and would treat the path as data.
         workload.spec.mounts = mounts.filter { mount in
             mount.needsExplicitRole || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly

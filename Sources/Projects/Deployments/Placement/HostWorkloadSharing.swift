@@ -8,7 +8,8 @@ import Planning
 import Workloads
 
 package enum HostWorkloadSharing {
-    /// Makes this host participate in the domain and shares its workloads, after it has invited other hosts.
+    /// Called after this host has invited other hosts. Makes this host participate in the domain, and transfers its standalone
+    /// workloads to the domain.
     ///
     /// - Returns: messages for the user who issued the invitation.
     package static func shareAfterInvitation(_ directories: MeshDirectories) -> [String] {
@@ -24,9 +25,10 @@ package enum HostWorkloadSharing {
         }
     }
 
-    /// Transfers the workloads that this host runs under its own deployment orders to the domain, as far as its operator key permits.
+    /// Transfers this host's standalone workloads, which run under local deployment orders, to the domain. Only workloads that
+    /// the host's operator key may deploy are transferred.
     ///
-    /// - Returns: messages for the user who has invited or joined.
+    /// - Returns: messages for the user who has issued the invitation or joined the domain.
     package static func shareStandaloneWorkloads(with domain: DomainHosts, _ directories: MeshDirectories)
         -> [String]
     {

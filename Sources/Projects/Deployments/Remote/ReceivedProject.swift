@@ -8,13 +8,14 @@ import Workloads
 package struct ReceivedProject: Sendable {
     /// The sender's environment variables, which replace those of this process.
     let variables: [String: String]
-    /// The root of the project's permanent directory tree on this host.
+    /// The root directory under which this host permanently stores the project's received files.
     package let top: String
-    /// The root under which the files can currently be read: the staging directory, or `top` once they are installed.
+    /// The root directory from which the received files can be read now: the staging directory at first, and `top` once the files
+    /// are installed.
     package let currentTop: String
     /// The root directory of the received build contexts.
     let contexts: String
-    /// The project's directory under `top`.
+    /// The project's own directory on this host, within the tree under `top`.
     let directory: String
     /// The project's directory on the sending machine.
     let origin: String

@@ -16,11 +16,11 @@ struct BindEditDeliveryPlanner {
         self.scope = scope
     }
 
-    /// Adds the operations that deliver edits for these specs.
+    /// Adds the operations that deliver the user's file edits to the bind mounts of `specs`.
     ///
     /// - Parameters:
     ///   - specs: the specs, with their home hosts already chosen.
-    ///   - checkout: returns the directory of the file that the command read for a spec.
+    ///   - checkout: returns the directory of the source file from which the command read a spec.
     func planDeliveries(for specs: [WorkloadSpec], checkout: (WorkloadSpec) -> String?) throws(PlanRefusal) {
         var seen: Set<String> = []
         for spec in specs {
@@ -39,8 +39,8 @@ struct BindEditDeliveryPlanner {
         }
     }
 
-    /// Returns the user's directory for a bind mount on this host, or nil if there is none. A path outside the project belongs to
-    /// the mount only on the mount's origin host.
+    /// Returns the directory on this host that holds the user's files for a bind mount, or nil if there is none. A path outside
+    /// the project counts only on the mount's origin host, where the mount's data started.
     private func userDirectory(of mount: Mount, checkout: String?) -> String? {
         guard let origin = mount.origin, mount.path != nil else { return nil }
         if scope == .host || origin.host == draft.facts.domain?.localHostName && !origin.isOptional {
@@ -49,8 +49,8 @@ struct BindEditDeliveryPlanner {
         return checkout.flatMap { MountRoles.directory(ofBind: mount, in: $0) }
     }
 
-    /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true for this host's own
-    /// volumes, which `BindEdits` examines itself.
+    /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true if this host is the
+    /// volume's home host, because `BindEdits` examines such volumes itself.
     private func isStoredElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
         guard scope == .domain, let domain = draft.facts.domain, home != domain.localHostName else {
             return true
@@ -59,7 +59,8 @@ struct BindEditDeliveryPlanner {
             return false
         }
         guard !record.location.isEmpty else { return true }
-        // Compare the directory's marker, because on a network share this may be the same directory that the service uses.
+        // Check whether the directory has the volume's identity marker (an extended attribute). On a network share, the user's
+        // directory may be the same one that the service uses.
         guard case .marks(let marks)? = draft.ask(.marks(directory)) else { return false }
         return !marks.contains { $0.marker != nil && $0.marker?.id == record.lineage?.id }
     }
@@ -121,6 +122,6 @@ struct BindEditDeliveryPlanner {
 }
 
 extension RelocatedBindMount.Edits {
-    /// Whether the volume's home host couldn't compare its files, and no file is known to have been edited.
+    /// Whether the volume's home host couldn't compare the volume's files with the user's, and no file is known to have been edited.
     fileprivate var couldNotCompare: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

@@ -30,7 +30,7 @@ package struct DockerImportProject {
     /// All volumes that docker compose has created for the project.
     package var labelledVolumes: [String] = []
     package var containers: [ComposeContainer] = []
-    /// Volumes that mesh has on any host, and that a copy must not replace.
+    /// The volumes that mesh already has on some host. The import must not replace these with copies of docker's volumes.
     package var protectedVolumes: Set<String> = []
 
     package init(namespace: String) { self.namespace = namespace }
@@ -61,7 +61,7 @@ package struct ComposeContainer {
     package var fileOptions: String = ""
     package var image: String = ""
     package var isRunning: Bool = false
-    /// The container's id and start time, which together change at every start.
+    /// Identifies the container's current run by the container's id and start time. The value changes at every start.
     package var run: String = ""
     /// The restart policy, in the syntax of `docker update --restart`.
     package var restart: String = "no"

@@ -1,4 +1,5 @@
-// Plans `planDown` and `rm` with docker compose's rules for deleting data. The rules apply on every host, to all data except bind mounts.
+// Plans `mesh down` and `rm`, following docker compose's rules for which data is deleted. The rules apply on every host, to all
+// data except bind mounts.
 
 import AgentLogic
 import Identity
@@ -10,7 +11,7 @@ import Workloads
 package struct ServiceDataToDiscard {
     /// Named volumes to delete.
     package var volumes: [String] = []
-    /// The anonymous volumes, which are set aside (kept under another name) unless they are deleted.
+    /// The anonymous volumes. Unless they are deleted, they are preserved under another name (set aside).
     package var anonymousVolumes: [String] = []
     /// Whether to delete the anonymous volumes, including those that the images declare.
     package var removesAnonymous: Bool = false
@@ -62,8 +63,8 @@ struct RemovalPlanner {
             draft.plan.mayRepeat = false
         }
 
-        // Delete the volumes declared by images before removing the deployment orders, because a host sets those volumes aside
-        // once their order is removed.
+        // Delete the volumes that images declare before removing the deployment orders. Once a workload's deployment order is
+        // removed, a host preserves those volumes under another name.
         if early.removesImageVolumes {
             let stop: [PlannedOperation] = try draft.captureOperations { () throws(PlanRefusal) in
                 try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
@@ -111,8 +112,8 @@ struct RemovalPlanner {
     /// Returns why `host` can't be asked to delete data and how to fix that, or nil if it can.
     private func deletionObstacle(on host: HostStatusAndLiveness) -> (reason: String, fix: String)? {
         let name: String = host.hostStatus.host
-        // Also check for a missing answer to the query about one-off runs, because a host that just became unreachable is still
-        // listed as alive.
+        // A host that has just become unreachable is still listed as alive. So also treat a host as unreachable if it didn't
+        // answer the query about one-off runs.
         if !host.isAlive || draft.oneOffRuns(in: namespace).silentHosts.contains(name) {
             return ("is unreachable", "bring it back, or remove it: mesh hosts remove \(name)")
         }
@@ -136,7 +137,8 @@ struct RemovalPlanner {
                 "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix
             )
         }
-        // Don't delete a copy that holds the only data of another volume. A copy contains all volumes of its group.
+        // A host's copy contains all volumes of a volume group. Don't delete a copy that also holds the only data of a volume
+        // that isn't being removed.
         let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
         for host in hosts {
             let others: [String] = host.details.volumeCopies(containing: data.removedVolumes).flatMap(

@@ -13,8 +13,8 @@ package struct SpecDifference: Hashable, Sendable {
 
     /// Compares two specs.
     ///
-    /// - Parameter hasStaleFiles: whether a secret or config on disk differs from the new spec. This is the only sign of such a
-    ///   change if the old spec, from an earlier release, has no hash of them.
+    /// - Parameter hasStaleFiles: whether a secret or config file on disk differs from the new spec. An old spec from an earlier
+    ///   release may have no hash of these files, and this flag is then the only sign that they have changed.
     package init(
         from old: WorkloadSpec, _ oldConfiguration: WorkloadConfiguration, to spec: WorkloadSpec,
         _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
@@ -24,14 +24,15 @@ package struct SpecDifference: Hashable, Sendable {
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.requiresRestart).map(\.name)
-        // A change of the workload's own `names` entries needs a restart, because hosts of earlier releases read them only at startup.
+        // Require a restart if the workload's own `names` entries have changed, because hosts of earlier releases read those
+        // entries only at startup.
         if old.nameAliasesOfOwnProject(of: before) != spec.nameAliasesOfOwnProject(of: after) {
             fixed.append("names")
         }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
-        // Compare the standard input setting only if the old spec has a compose origin. A service deployed by an earlier release
-        // has none, and gets the setting at its next start.
+        // Compare the standard input setting only if the old spec has a `composeOrigin`. A service deployed by an earlier release
+        // has no `composeOrigin`, and gets the setting at its next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.userEnvironment != spec.userEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
@@ -91,8 +92,8 @@ extension WorkloadSpec {
         }
     }
 
-    /// Returns whether the contents of a shipped project directory have changed. A directory that is shipped for the first time
-    /// doesn't count.
+    /// Returns whether the contents of a mounted project directory that is archived in the spec have changed. A directory that
+    /// `former` has no archive of doesn't count.
     fileprivate func hasDifferentDirectories(than former: WorkloadSpec) -> Bool {
         mounts.contains { mount in
             guard let files = mount.files, let before = former.mount(withSameTargetAs: mount)?.files else {
@@ -104,7 +105,7 @@ extension WorkloadSpec {
 
     fileprivate func hasDifferentFiles(than former: WorkloadSpec) -> Bool {
         if let mark = former.filesHashVariable, mark != filesHashVariable { return true }
-        // For a single host, earlier releases stored no files in a spec, so there is nothing to compare.
+        // On a standalone host, earlier releases didn't store secrets and configs in the spec, so there is nothing to compare.
         if former.filesHashVariable == nil, filesHashVariable != nil, former.files.isEmpty { return false }
         return Set(former.files) != Set(files)
     }

@@ -13,7 +13,7 @@ struct AlertRequest {
     private let text: String
     private let receiver: AlertReceiver
 
-    /// - Parameter isTest: true for `mesh alerts test`, which sends a test text instead of the message's problem.
+    /// - Parameter isTest: true for `mesh alerts test`. The request then carries a fixed test text instead of the problem in `message`.
     init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
         receiver = message.receiver
         title = isTest ? "mesh test alert" : Table.sanitized(message.title)

@@ -6,7 +6,7 @@ import Workloads
 
 struct MergedLogReader {
     private var readers: [LogDirectoryReader]
-    /// The readers that had no more entries when last asked.
+    /// The indices of the directory readers that had no more entries when last asked.
     private var idle: Set<Int> = []
     private var tail = TailFilter()
     private let filter: LogFilter?
@@ -38,7 +38,7 @@ struct MergedLogReader {
         tail = TailFilter(keeping: last, of: lines)
     }
 
-    /// Adds a directory, which gets the next number.
+    /// Adds a log directory to read. Directories are numbered in the sequence in which they are added.
     mutating func add(_ directory: LogDirectory) {
         let second = since.flatMap {
             WallTime.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
@@ -82,7 +82,7 @@ struct MergedLogReader {
     }
 }
 
-/// Skips all but the last lines of each workload.
+/// Skips each workload's earlier log lines, so that only the requested number of final lines remains.
 struct TailFilter {
     private var skipped: [String: Int] = [:]
     /// The line counter of each log directory, keyed by its number.
@@ -97,7 +97,7 @@ struct TailFilter {
         let left =
             before - counts[directory, default: CompletedLineCounter()].countCompletedLines(after: line)
         skipped[workload] = left > 0 ? left : nil
-        // Retain mesh's notice of the program's exit if that notice is what ended the last skipped line.
+        // If mesh's notice of the program's exit ended the last skipped line, retain the notice itself.
         return line.stream == .mesh && left <= 0
     }
 }

@@ -49,7 +49,8 @@ package struct PsRow {
         return rows.sorted { ($0.kept.slot, $0.host ?? "") < ($1.kept.slot, $1.host ?? "") }
     }
 
-    /// Returns whether this row's workload, whose host is unreachable, is still deployed in the domain or locally on that host.
+    /// For a row whose host is unreachable, returns whether the workload is still deployed, either in the domain or locally on
+    /// the unreachable host.
     private func isStillDeployed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
         files[kept.workload] != nil
             || hosts.contains {
@@ -57,7 +58,8 @@ package struct PsRow {
             }
     }
 
-    /// Returns the instances in a host's status. Falls back on its assignments, because hosts of earlier releases report only those.
+    /// Returns the instances that a host's status report lists. Falls back on the host's assignments (the slots that it says it
+    /// runs), because hosts of earlier releases report only assignments.
     private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
         -> [ManagedWorkload]
     {
@@ -83,7 +85,8 @@ package struct PsRow {
         host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0
     }
 
-    /// Whether the instance is waiting or unhealthy. False on unreachable hosts, whose instances `WaitingWorkload` evaluates.
+    /// Whether the instance is waiting or unhealthy. False if the instance's host is unreachable; `WaitingWorkload` evaluates
+    /// such instances instead.
     var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {

@@ -1,4 +1,5 @@
-// A problem with a workload's strong state, as its sidecar reports it, for `mesh status`, `check` and `why`.
+// A problem with a workload's strongly consistent state store, as reported by the workload's sidecar. Shown by `mesh status`,
+// `check` and `why`.
 
 import HostClient
 import HostSupport

@@ -1,4 +1,4 @@
-// A host's rows of `mesh top`, each with its rates since the previous sample.
+// Samples a host's rows for `mesh top`. Each row includes the rates since the previous sample.
 
 import AgentLogic
 import HostClient

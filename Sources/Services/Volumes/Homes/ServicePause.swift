@@ -1,12 +1,13 @@
-// Stops services while a command moves, restores or exports their data, and resumes them afterwards.
+// Stops services while a command moves, restores or exports their data, and resumes the services afterwards.
 //
 // Theory of operation
 //
-//   Each stop is a deployment order flagged as a pause. The flag outlives an interrupted command, so that rerunning the
-//   command resumes those services too, while services that a user has stopped stay stopped.
+//   Each service is stopped by a deployment order that is flagged as a pause. The flag outlives an interrupted command, so
+//   rerunning the command also resumes the services that the first run paused. Services that a user has stopped stay stopped.
 //
-//   A move also sends `resumptionOrders` to the home host, which submits them if the command is killed or disconnected. The
-//   home host discards them when it completes the last copy pass, because only then may another home be assigned.
+//   A command that moves data also sends `resumptionOrders` to the volumes' home host, which submits those orders if the command
+//   is killed or disconnected. The home host discards the orders when it completes the last copy pass, because only then may
+//   another home host be assigned.
 
 import HostClient
 import HostSupport
@@ -17,13 +18,13 @@ import Workloads
 
 package struct ServicePause {
     private let hosts: DomainHosts
-    /// The orders of the services that are running.
+    /// The deployment orders of the services that were running when this value was created.
     private let running: [PlacementOrder.Subject]
     private let time: WallTime
-    /// The services that `resume` starts.
+    /// The names of the services that `resume` starts again.
     package let names: [WorkloadName]
 
-    /// - Parameter includesPaused: whether the services that another command has left paused are resumed too.
+    /// - Parameter includesPaused: whether `resume` also starts the services that another command has left paused.
     package init(of names: [WorkloadName], _ hosts: DomainHosts, includesPaused: Bool = true) throws {
         let orders: [PlacementOrder] = try names.compactMap { try hosts.fetchAcceptedOrder(.order($0)) }
             .filter {
@@ -35,8 +36,8 @@ package struct ServicePause {
         time = hosts.nextTimestamp(for: running)
     }
 
-    /// The signed orders that end the pause. They are timestamped directly after the pause's orders, so any other change takes
-    /// precedence.
+    /// The signed deployment orders that restart the paused services. Their timestamp directly follows that of the orders that
+    /// paused the services, so any other change takes precedence.
     var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.signedOrder(for: $0, after: time) } }
 
     package func pauseServices() throws {
@@ -50,14 +51,15 @@ package struct ServicePause {
         }
     }
 
-    /// Starts the services that are still paused. Their orders may specify a different home host by now.
+    /// Starts the services that are still paused. A service's deployment order may name a different home host by now.
     package func resume() throws {
         var failure: (any Error)?
         for name in names {
             do {
                 let isUnchanged: Bool = try hosts.fetchAcceptedOrder(.order(name))?.issuedAt == time
                 try hosts.changeOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
-                    // Also match local orders by content, because the runner of an earlier release doesn't store their pause flag.
+                    // On a standalone host, also recognize a paused service by the content of its deployment order. The runner of
+                    // an earlier release doesn't store the order's pause flag.
                     let isOwn: Bool =
                         hosts.scope == .host && running.contains(order.subject.withStoppedFlag(false))
                     return order.subject.isStopped && (order.isPause || isOwn)
@@ -80,8 +82,8 @@ package struct ServicePause {
         do { try resume() } catch { UserNotices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
     }
 
-    /// Submits the resumption orders that the home host has stored. The runner verifies each order, and rejects any that a later
-    /// order has superseded.
+    /// Submits the deployment orders that restart paused services, which the volumes' home host has stored. The runner verifies
+    /// each order, and rejects an order that a later one has superseded.
     package static func submitResumptionOrders(_ orders: [[UInt8]], _ hosts: DomainHosts) {
         for order in orders { _ = try? hosts.sendToRunner(.place(order)) }
     }

@@ -1,8 +1,8 @@
-// The directory of one snapshot, which contains a `PagedIndex`, and each file's content named by its node id.
+// The directory that stores one snapshot: a `PagedIndex`, and a content file for each file, named by its node id.
 //
 // All files belong to mesh's user and carry none of the volume's names, links or modes, so that a host can store another host's
-// snapshot without trusting it. The store is located next to the volumes, and is turned into volumes with hard links
-// (`SnapshotUnpacking`).
+// snapshot without trusting that snapshot. The store is located next to the volumes, and `SnapshotUnpacking` uses hard links to
+// turn the store into volumes.
 
 import AgentLogic
 import CLinuxShims
@@ -16,16 +16,17 @@ import Workloads
 
 package final class SnapshotStore {
     package enum Purpose: String {
-        /// The last snapshot of volumes that are in use on this host.
+        /// The most recent snapshot of volumes that this host itself is using.
         case own
         /// A copy of another host's volumes.
         case copy
-        /// A copy that is becoming a volume, and is never updated again.
+        /// A copy of another host's volumes that is being turned into local volumes. The copy is never updated again.
         case taken
         case backup
-        /// An index without file contents, for volumes that are being moved; see `MoveSnapshotSource`. Stored in the runtime directory.
+        /// An index without file contents, for volumes that are being moved to another host (see `MoveSnapshotSource`). The index
+        /// is stored in the runtime directory.
         case live
-        /// The PostgreSQL log that continues a copy; see `StoredPostgresLog`.
+        /// The PostgreSQL write-ahead log received since a copy's snapshot; see `StoredPostgresLog`.
         case log
         /// The lock that serializes access to a backup destination; see `Restic`.
         case repository

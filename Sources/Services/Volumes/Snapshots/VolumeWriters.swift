@@ -75,14 +75,14 @@ package struct VolumeWriters: Equatable {
         return try body()
     }
 
-    /// Returns the longest pause that all these workloads allow, in seconds.
+    /// Returns the longest time, in seconds, for which all of the writing workloads allow their programs to be paused.
     func pauseSeconds(_ paths: MeshPaths) -> Int {
         Int(
             workloads.map { StoredOrders.spec(of: $0, in: paths)?.placement.data.pauseSeconds ?? 1 }.min()
                 ?? 1)
     }
 
-    /// Returns the programs' processes and their descendants, excluding mesh's own processes.
+    /// Returns the ids of the processes that the instances' programs run, including descendants. mesh's own processes are excluded.
     func processes() -> [pid_t] {
         var found: [pid_t] = []
         for launch in launches {
@@ -91,7 +91,8 @@ package struct VolumeWriters: Equatable {
                     $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
                 }
             }
-            // Use command lines to recognize mesh's own processes: the launcher, its init, and their forks that haven't called exec.
+            // Recognize mesh's own processes by their command lines. These are the launcher, the launcher's init process, and
+            // their forks that haven't called exec.
             let own = ([launch] + rest).map { VolumeWriters.readProcFile("\($0)/cmdline") }
             while let process = rest.popLast() {
                 if !own.contains(VolumeWriters.readProcFile("\(process)/cmdline")) { found.append(process) }

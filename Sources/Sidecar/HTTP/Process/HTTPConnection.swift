@@ -10,7 +10,7 @@ protocol HTTPRelay: AnyObject {
     /// Applies new authorization rules, including to requests in progress. `run` is called afterwards.
     func applyRequestGrant(_ grant: HTTPRequestPermissions)
     var deadline: MonotonicTime? { get }
-    /// The number of bytes from the program that the relay itself is buffering, outside the pipes.
+    /// The number of the program's bytes that are in the relay's own buffers. Bytes in the pipes aren't counted.
     var heldByteCount: Int { get }
 }
 

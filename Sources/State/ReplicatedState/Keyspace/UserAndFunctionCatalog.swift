@@ -1,14 +1,15 @@
-// The catalog holds a state's data other than keys: function libraries and users.
+// The catalog holds the state store's data other than keys: function libraries and users.
 //
 // Theory of operation
 //
-//   In mutations, an entry is represented as a string in the last database, under a key that begins with a marker. So the log,
-//   the replicas, snapshots and exports carry it like any other key. So does a replica of release 0.1.0, which shows it as a key.
-//   In this release, commands don't see it among the keys. A client's own key that begins with the marker is recorded under
-//   another prefix.
+//   In mutations, a catalog entry is represented as a string in the last database, under a key that begins with a marker. So the
+//   log, the replicas, snapshots and exports carry the entry like any other key. A replica of release 0.1.0 also carries the
+//   entry, and shows it as a key. In this release, commands don't see the entry among the keys. A client's own key that begins
+//   with the marker is recorded under another prefix.
 //
-//   FLUSHALL doesn't affect the catalog. With strong consistency, the entries are recorded again after the deletion. With
-//   eventual consistency that would undo concurrent changes by other replicas, so the deletion of each key is recorded instead.
+//   FLUSHALL doesn't affect the catalog. With strong consistency, the catalog entries are recorded again after the deletion. With
+//   eventual consistency, recording them again would undo concurrent changes by other replicas, so the deletion of each key is
+//   recorded instead.
 
 import Primitives
 
@@ -20,7 +21,8 @@ struct UserAndFunctionCatalog {
 
     static let database = Limits.stateDatabases - 1
     static let marker = Array("\0mesh-catalog:".utf8)
-    /// The byte that replaces the database number when a client's key begins with `marker`, so that it isn't read as a catalog entry.
+    /// If a client's key begins with `marker`, this byte replaces the database number, so that the key isn't mistaken for a
+    /// catalog entry.
     static let escape: UInt8 = 0xFE
     private static let prefix = [0, UInt8(database)] + marker
 
@@ -28,7 +30,7 @@ struct UserAndFunctionCatalog {
     fileprivate(set) var entries: [ByteString: ByteString] = [:]
     /// Keys of entries that the server hasn't read since they changed.
     var changed: Set<ByteString> = []
-    /// Whether all changes are totally ordered, so that recording an entry again can't undo a concurrent change.
+    /// Whether all changes to the store are totally ordered. If so, recording a catalog entry again can't undo a concurrent change.
     var isOrdered = false
 
     static func entryKey(kind: Kind, name: ByteString) -> ByteString {

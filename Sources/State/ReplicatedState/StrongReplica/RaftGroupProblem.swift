@@ -11,21 +11,22 @@ import Primitives
 
 package struct RaftGroupProblem: Hashable, Sendable {
     package enum Kind: String, Sendable {
-        /// The state is available, but has only two replicas and becomes unavailable if either is down.
+        /// The state store is available, but has only two replicas, and becomes unavailable if either replica is down.
         case pair
         /// Too few voters are present for a quorum.
         case minority
-        /// A quorum is present, but has no leader.
+        /// Enough voters for a quorum are present, but the Raft group has no leader.
         case leaderless
         /// No replica that has the data is reachable.
         case alone
-        /// This replica's directory is a copy or a backup that its group doesn't know, and no member of that group is connected.
+        /// This replica's data directory is a copy or a backup that its Raft group doesn't know, and no member of that group is
+        /// connected.
         case copied
-        /// This replica's directory is older than the state that it has already reported to other replicas.
+        /// This replica's data directory holds older data than this replica has already reported to other replicas.
         case outdated
-        /// The connected replicas belong to another group of this workload.
+        /// The connected replicas are of the same workload, but belong to a different Raft group than this replica.
         case divided
-        /// The state's process has exited, and its replacement hasn't opened the files yet.
+        /// The state store's process has exited, and the replacement process hasn't opened the store's files yet.
         case ended
     }
 
@@ -80,7 +81,8 @@ extension StrongReplica {
         effects.append(.told(trouble.messageWithFix))
     }
 
-    /// Returns whether the suspected problem is an outdated directory, or has lasted for `Limits.groupTroubleTimeout`.
+    /// Returns whether the suspected problem has lasted for `Limits.groupTroubleTimeout`. An outdated data directory counts as
+    /// persistent immediately.
     private func isProblemPersistent(at now: Now) -> Bool {
         suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
@@ -160,7 +162,8 @@ extension StrongReplica {
         for client in clients { server.failPendingRequests(client, "NOREPLICAS " + trouble.messageWithFix) }
     }
 
-    /// Rejects this turn's requests if they can never be answered. Returns whether it rejected them.
+    /// Rejects the client requests in `askings` if the Raft group has a permanent problem, so that they can never be answered.
+    /// Returns whether the requests were rejected.
     mutating func rejectIfUnanswerable(_ askings: [RaftClientRequest], at now: Now) -> Bool {
         guard let trouble, trouble.isPermanent, isProblemPersistent(at: now) else { return false }
         failClientRequests(askings.map(\.client), trouble)

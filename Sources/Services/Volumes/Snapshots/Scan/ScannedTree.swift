@@ -1,7 +1,9 @@
-// A scan's model of its volumes: the index, the names in each directory, and the change times of the nodes known to be up to date.
+// A scan's model of the volumes: the index, the names in each directory, and the change times of the nodes (inodes) that are
+// known to be up to date.
 //
-// The file `stamps` preserves those change times between workers. It is renamed while the store's files differ from the index.
-// Nothing is synced to disk, so after a reboot or a killed scan the stamps are discarded and all files are compared.
+// The file `stamps` preserves the change times from one worker to the next. While the snapshot store's files differ from the
+// index, `stamps` is renamed to mark it as invalid. Nothing is synced to disk, so after a reboot or a killed scan the change
+// times are discarded and all files are compared.
 
 import Glibc
 import HostClient
@@ -23,17 +25,17 @@ final class ScannedTree {
     private(set) var directories: [UInt64: Directory] = [:]
     /// The change time of each node that is known to be up to date, in nanoseconds.
     private(set) var stamps: [UInt64: UInt64] = [:]
-    /// The nodes that aren't known to be up to date, and so have no entry in `stamps`.
+    /// The nodes (inodes) that aren't known to be up to date. These nodes have no change time in `stamps`.
     private(set) var unsettled: Set<UInt64> = []
-    /// The nodes that may have changed although no event was reported for any of their names.
+    /// The nodes (inodes) that may have changed, although the directory watch reported no event for any of their names.
     var suspects: Set<UInt64> = []
     var watch: DirectoryWatch?
-    /// Whether the next `save` writes the file of change times (`stamps`). An outdated file is harmless as long as each write to
-    /// a volume's file updates its change time.
+    /// Whether the next `save` writes the `stamps` file, which holds the change times. An outdated `stamps` file is harmless as
+    /// long as every write to a file in a volume updates that file's change time.
     var areStampsDue = false
     /// The nodes from which a directory entry was removed, and which may now be unreferenced.
     private var unnamed: Set<UInt64> = []
-    /// The nodes whose content files may be left over in the store, for `save` to delete.
+    /// The removed nodes (inodes) whose content files may still be in the snapshot store. `save` deletes those files.
     private var removed: Set<UInt64> = []
     private var isSaved = true
     /// The hash of the stamps as last saved, or nil if there is no stamps file.
@@ -149,8 +151,8 @@ final class ScannedTree {
         directories[id] = nil
     }
 
-    /// Removes the nodes that have lost their last name. A node that lost only some names is rechecked, because it may have been
-    /// written through a lost name.
+    /// Removes the nodes (inodes) that no directory entry refers to any more. A node that still has other hard links is rechecked
+    /// instead, because the file may have been written through a removed link.
     func removeUnreferencedNodes(_ step: () throws -> Void) throws {
         while !unnamed.isEmpty {
             for id in unnamed {

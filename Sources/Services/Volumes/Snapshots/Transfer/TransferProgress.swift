@@ -30,7 +30,8 @@ package struct TransferProgress {
         return "mesh: \(HumanReadable.bytes(sent))\(whole) \(action)\n"
     }
 
-    /// Runs `work` on the home host. If `isWanted`, forwards the notices of `work` over `link` to the requesting host.
+    /// Runs `work`, and is called on the volume's home host. If `isWanted`, the user notices that `work` emits are sent over
+    /// `link` to the requesting host.
     package static func forwardNotices<Value>(
         to link: HostLink, if isWanted: Bool, during work: () throws -> Value
     )

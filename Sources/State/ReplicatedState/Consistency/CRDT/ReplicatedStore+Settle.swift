@@ -3,8 +3,8 @@
 extension ReplicatedStore {
     /// Records the version vector that another replica reports, and collects garbage.
     ///
-    /// The report is ignored until the reporter's own changes in that vector have arrived. Those changes may include removals
-    /// that hadn't observed the whole vector.
+    /// The report is ignored until this store has received all of the reporting replica's own changes that the vector counts.
+    /// Those changes may include removals that were made before that replica had seen everything in the vector.
     package mutating func recordPeerVersion(_ version: VersionVector, of replica: ReplicaID) {
         guard let position = registerReplica(replica), position != 0, seen[position] >= version[replica]
         else {
@@ -17,8 +17,9 @@ extension ReplicatedStore {
             raiseCausalContext(of: position, forOrigin: other, to: entry.counter)
         }
         if hasSeenAll(version) {
-            // A peer that has seen all changes of unretired replicas has also seen the retired replicas' changes, because each
-            // chain of seals ends at an unretired replica.
+            // A peer that has seen all changes of unretired replicas has also seen all changes of retired replicas. Each retired
+            // replica was sealed by a change that depends on all of its changes, and every chain of such seals ends at an
+            // unretired replica.
             for (other, standing) in standings.enumerated() where standing.isRetired {
                 raiseCausalContext(of: position, forOrigin: other, to: .max)
             }
@@ -47,7 +48,8 @@ extension ReplicatedStore {
                     keepingBytes: absentLogBytesMaximum)
             }
         }
-        // Retire replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none.
+        // Retire departed replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none in
+        // the logs.
         retireSealedReplicas()
         if away.isEmpty { unsettled.resumeDeferredCollection() }
         for _ in 0..<2 {
@@ -67,7 +69,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns the highest counter of a replica that all other live replicas, except those in `away`, are known to have seen.
+    /// Returns the highest change counter of the replica at `index` that all other live replicas are known to have seen. The
+    /// replicas in `away` aren't considered.
     private func counterSeenByAllReplicas(of index: Int, except away: Set<Int> = []) -> UInt64 {
         var least = seen[index]
         for other in seen.indices.dropFirst() where isLive(replicaAt: other) && !away.contains(other) {
@@ -90,8 +93,8 @@ extension ReplicatedStore {
         modifyEntry(at: index) { $0.dropInvisibleData() }
     }
 
-    /// Garbage-collects a key while some replicas are absent: drops only the fully removed sums of present replicas, and retains
-    /// its other metadata.
+    /// Garbage-collects a key while the replicas in `away` are absent. Drops only the fully removed `IncrementSum`s of the
+    /// replicas that are present, and retains the key's other metadata.
     private mutating func dropInvisibleData(_ key: ByteString, exceptOfReplicas away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive(replicaAt: $0) && !away.contains($0) })
@@ -108,7 +111,7 @@ extension CRDTKeyEntry.Contents {
         if kind == nil { expiry = nil }
     }
 
-    /// Drops the fully removed sums of the replicas that `isOf` selects.
+    /// Drops each `IncrementSum` whose increments have all been removed, if `isOf` returns true for the index of the sum's replica.
     fileprivate mutating func dropRemovedSums(ofReplicasWhere isOf: (Int) -> Bool) {
         string?.dropRemovedSums(ofReplicasWhere: isOf)
         if string?.isEmpty ?? false { string = nil }

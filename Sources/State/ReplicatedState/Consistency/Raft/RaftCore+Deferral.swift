@@ -30,7 +30,7 @@ extension RaftCore {
             leaderState.transfer == nil
         else { return [] }
         let voters = leaderState.peers.indices.filter { members.voters.contains(leaderState.peers[$0].id) }
-        // Defer nothing while a voter is catching up, because the quorum then needs the other voters.
+        // Defer no follower's replication while a voter is catching up, because the quorum then needs the other voters.
         guard voters.allSatisfy({ leaderState.peers[$0].isStreaming }) else { return [] }
         let order = voters.sorted { one, other in
             let one = leaderState.peers[one]

@@ -196,7 +196,8 @@ extension RaftCore {
                 sendCommitIndex(to: peerIndex)
             }
         }
-        // Delay the commit notice to the remaining followers, because the next entries carry the commit index too.
+        // Wait a moment before telling the remaining followers the new commit index, because the next entries carry the commit
+        // index too.
         let isNoticeDue =
             leaderState?.peers.contains { $0.sentCommitIndex < min(commitIndex, $0.matchIndex) } ?? false
         let commitNoticeAt = leaderState?.commitNoticeAt ?? now + Limits.raftCommitNoticeDelay
@@ -226,7 +227,8 @@ extension RaftCore {
         var peer = leaderState.peers[peerIndex]
         var previous = RaftLogPosition()
         if peer.id == log.members.witness {
-            // Send the witness only a position that is durable on the leader, so that the entries up to that position survive a crash.
+            // Send the witness (a voter without data) only a log position that is durable on the leader, so that the entries up
+            // to that position survive a crash.
             if log.members.isWitnessCounted, let term = log.term(at: durableIndex) {
                 previous = RaftLogPosition(index: durableIndex, term: term)
             }
@@ -234,7 +236,8 @@ extension RaftCore {
             previous = RaftLogPosition(index: peer.matchIndex, term: term)
         }
         peer.sentRound = leaderState.round
-        // If the log is compacted past `matchIndex`, the entries sent later carry the commit index.
+        // Count the commit index as sent even if the log is compacted past `matchIndex`. In that case, the entries that are sent
+        // later carry the commit index.
         peer.sentCommitIndex = max(
             peer.sentCommitIndex, min(commitIndex, max(previous.index, peer.matchIndex)))
         send(

@@ -15,8 +15,8 @@ struct ACLSelector {
 
     private(set) var keys: [KeyPattern] = []
     private(set) var channels: [ByteString] = []
-    /// The command rules in order, beginning with `+@all` or `-@all`. Storing the rules rather than the resulting commands lets a
-    /// category also cover the commands that a later release adds to it.
+    /// The command rules in order, beginning with `+@all` or `-@all`. The rules are stored rather than the commands that they
+    /// allow, so that a rule for a category also covers commands that a later release adds to the category.
     private(set) var commandRules: [String] = ["-@all"]
     /// Whether the rules allow each command, indexed by command number.
     private var allowed = [Bool](repeating: false, count: CommandTable.standard.numbered.count)
@@ -108,7 +108,7 @@ struct ACLSelector {
 
     /// Applies one command rule to `allowed` and `firstArguments`.
     ///
-    /// - Returns: Whether the rule may take effect in a later release, even if it changes nothing in this one.
+    /// - Returns: true if the rule could affect commands of a later mesh release, even if the rule changes nothing in this release.
     private mutating func applyCommandRule(_ rule: String) throws(ACLRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())
@@ -207,7 +207,7 @@ struct ACLSelector {
     }
 }
 
-/// Why a user may not make a call.
+/// The reason why the ACL rules don't allow a user to run a command.
 struct ACLDenial {
     enum Reason: String {
         case command, key, channel, auth
@@ -223,7 +223,7 @@ struct ACLDenial {
 
 enum ACLRuleError: Error {
     case syntax, unknown, firstOfSubcommand, noSuchPassword, badHash
-    /// A pattern was added after `*`. The value is the kind of pattern: `keys` or `channels`.
+    /// A rule added a pattern after the pattern `*`, which already matches everything. The value is `keys` or `channels`.
     case after(String)
 
     var text: String {

@@ -57,7 +57,8 @@ extension Keyspace {
         var (read, lag) = (
             position.read == StreamGroup.ReadPosition.unknown ? nil : position.read, stream.lag(of: group)
         )
-        // Count the undelivered entries directly, because the read counters of several replicas can't be summed.
+        // With replicas, compute the lag by counting the undelivered entries, because the replicas' `entries-read` counters can't
+        // be summed.
         if settings.hasReplicas, lag != nil {
             let due = Int64(stream.undeliveredCount(for: group))
             read = read.map { _ in stream.totalAddedCount &- due }

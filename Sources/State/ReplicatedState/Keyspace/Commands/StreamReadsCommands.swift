@@ -206,8 +206,8 @@ extension Keyspace {
             }
         }
         if settings.hasReplicas { return applyConsumerGroupChange(open, .progress(position)) }
-        // Set the position to the last entry delivered now, even if the old position was higher. A store that used to be
-        // eventually consistent may still have undelivered entries below the old position.
+        // Set the group's position to the last entry that this call delivered, even if the old position was higher. A store that
+        // used to be eventually consistent may still have undelivered entries below the old position.
         position.id = stream[positions[positions.count - 1]].id
         setGroupPosition(open, to: position)
     }
