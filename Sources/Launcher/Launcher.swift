@@ -115,8 +115,8 @@ package enum Launcher {
     }
 }
 
-/// The process ID of the `NamespaceBuilder`, and the launcher's end of every channel. The initializer forks the builder, except
-/// for a gateway.
+/// The process ID of the `NamespaceBuilder` child, and the launcher's end of every communication channel. The initializer forks
+/// that child, unless the workload is a gateway.
 struct LaunchHandles {
     let signals: Int32
     let builder: pid_t
@@ -161,7 +161,8 @@ struct LaunchHandles {
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []) + (plan.exitNotice.map { [$0.descriptor] } ?? []))
         self.builder = try Spawn.fork("the namespace setup process") { builder.run() }
-        // Inherited descriptors are closed too, so that a process waiting for EOF waits only for the program.
+        // The launcher also closes its copies of the inherited descriptors. A process that waits for EOF on one of them then
+        // waits only for the program.
         for descriptor in [builderEnd, initEnd, start[0]] + plan.handed + plan.output
             + (plan.limited?.entries ?? [])
         {

@@ -1,7 +1,7 @@
-// Lets two nodes compare all their updates, at the cost of a few bytes if they agree.
+// Lets two nodes compare all their gossip updates, at the cost of a few bytes if they agree.
 //
-// Updates are divided into parts by their ids. A node sends the sum of each part's ids; the other answers with the ids of the
-// parts whose sums differ, from which both learn which updates they lack.
+// Updates are divided into parts (buckets) by their ids. One node sends the sum of the ids in each part. The other node answers
+// with its update ids in each part whose sum differs. From those ids, both nodes learn which updates they lack.
 
 import Primitives
 
@@ -36,7 +36,7 @@ package struct UpdateInventory: Sendable {
         return parts == 0 ? nil : .holds(held, parts: parts)
     }
 
-    /// Compares the ids that the other node holds in some parts with the local ones.
+    /// Compares the other node's update ids (`held`) with this node's, in the buckets that the bit mask `parts` selects.
     ///
     /// - Returns: the ids that only the other node has (`missing`), and those that only this node has (`surplus`).
     package func difference(

@@ -10,10 +10,10 @@ import SystemIO
 import Workloads
 
 enum EgressEntryChecks {
-    /// Validates the `egress` entries, and throws if one can never match. In contrast, a launch ignores such entries, for
+    /// Validates the `egress` entries, and throws if one can never match. Launching a workload ignores such entries instead, for
     /// backward compatibility.
     ///
-    /// - Returns: a note for each missing `egress` entry.
+    /// - Returns: a note for each entry that `egress` still needs because a listed name resolves to an internal address.
     static func validateEntries(
         _ compiled: CompiledConfiguration, file: String
     ) throws(ConfigurationFailure) -> [ConfigurationProblem] {

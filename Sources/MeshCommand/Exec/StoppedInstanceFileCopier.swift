@@ -17,7 +17,8 @@ struct StoppedInstanceFileCopier {
     @Boxed private var spec: WorkloadSpec
     private let paths: MeshPaths
 
-    /// Returns nil if the name doesn't match exactly one managed workload, or if an instance of that name runs on this host.
+    /// Creates a copier for the stopped instance that `text` names. Returns nil if `text` doesn't match exactly one managed
+    /// workload, or if an instance of that name is running on this host.
     init?(of text: String, _ paths: MeshPaths) throws {
         guard (try? Instance.instances(matching: text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
@@ -78,7 +79,8 @@ struct StoppedInstanceFileCopier {
         {
             mounts[index].files?.path = ""
         }
-        // Pass the same image and mounts as for a normal start, or the launcher would reject the instance's saved filesystem changes.
+        // Pass the same image and mounts as for a normal start. Otherwise the launcher would reject the changes that it has saved
+        // from the instance's file system.
         var ordered: WorkloadSpec = spec
         ordered.pinImageDigests()
         let variables: [String] = [

@@ -3,9 +3,10 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-/// A guest token in its text form: `CODE`, or `CODE#at=ADDRESS,…` if there are more addresses than `CODE` can hold.
+/// A guest token in its text form: `CODE`, an encoded `JoinToken`. If there are more addresses than `CODE` can hold, the form is
+/// `CODE#at=ADDRESS,…`.
 ///
-/// In a token file, guests built from commit `fbf1f80b` treat the extra addresses as a comment.
+/// Guests built from commit `fbf1f80b` read the `#at=` part of a token file as a comment.
 struct GuestToken: Equatable {
     let code: JoinToken
     private let furtherAddresses: [JoinToken.Address]

@@ -77,7 +77,7 @@ struct ManagedNames: ParsableArguments {
             })
         var selection = WorkloadSelection(groups: [])
         for text in names {
-            // In a domain, an unqualified name refers to the default namespace first.
+            // In a domain, a name without a namespace is looked up in the namespace `default` before any other.
             let exact: WorkloadName? =
                 domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
             let found: [WorkloadName] =

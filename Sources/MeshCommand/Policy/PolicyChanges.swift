@@ -72,7 +72,8 @@ struct PolicyChanges {
         simulateLiveFlows(instances, after, now)
     }
 
-    /// The next policy, compiled for evaluation. The policy isn't signed yet, so the domain's id stands in for its hash.
+    /// The proposed policy, compiled for evaluation. The policy isn't signed yet, so the domain's id is used in place of the
+    /// policy's hash.
     var compiled: CompiledPolicy {
         let head = PolicyHead(epoch: next.epoch, hash: next.trustDomain.bytes)
         return CompiledPolicy(next, head: head ?? .initial(of: next.trustDomain))
@@ -200,7 +201,7 @@ extension DecisionPreview {
 }
 
 extension FlowRecordJSON {
-    /// Whether the flow carries channel messages between state stores, judging by the rule that permits it.
+    /// Whether the flow carries pub/sub messages between state stores. True if a `publishes` or `subscribes` rule permits the flow.
     var carriesChannels: Bool {
         json["rule"].text.map { $0.hasPrefix("publishes[") || $0.hasPrefix("subscribes[") } ?? false
     }

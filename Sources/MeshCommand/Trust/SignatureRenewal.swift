@@ -1,5 +1,5 @@
-// Re-signs deployment orders and policies before their signing keys become invalid, so that hosts still accept them after a
-// restart. Running workloads aren't affected.
+// Signs deployment orders and policies again before the keys that signed them become invalid, so that hosts still accept those
+// orders and policies after a restart. Running workloads aren't affected.
 
 import AgentLogic
 import Glibc
@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 enum SignatureRenewal {
-    /// Signs the affected deployment orders again with this host's operator key.
+    /// Uses this host's operator key to sign again each deployment order whose signing certificate satisfies `isEnding`.
     ///
     /// - Parameter isEnding: returns whether a certificate's signatures will no longer be accepted.
     /// - Returns: the names of the workloads whose orders this host's operator key couldn't sign.
@@ -55,8 +55,8 @@ enum SignatureRenewal {
         return left
     }
 
-    /// Starts participating in the domain, so that a host that has applied nothing yet receives the deployment orders. A host
-    /// that can't participate continues without them.
+    /// Makes this host take part in the domain's deployments, so that it receives the deployment orders even if it has applied
+    /// nothing yet. If this host can't take part, returns without the orders.
     static func fetchDomainOrders(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedWorkloadDirectory(SignatureRenewal.state)) == nil,
             DomainHosts.canJoinDeployments(directories.paths),
@@ -67,8 +67,8 @@ enum SignatureRenewal {
         runner.wait(deadline: deadline) { (try? hosts.allHosts().count) ?? 0 >= 2 }
     }
 
-    /// Returns the ids of the operator keys that have signed deployment orders, but whose host is unknown. Such a key's
-    /// certificate names no host, and none of `hosts` claims the key.
+    /// Returns the ids of the operator keys that have signed deployment orders, but that can't be traced to a host. The
+    /// certificate of such a key names no host, and none of `hosts` lists the key as its own.
     static func unattributedKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
         guard FileStatus(paths.managedWorkloadDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths)

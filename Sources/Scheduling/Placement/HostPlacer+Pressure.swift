@@ -18,8 +18,7 @@ extension HostPlacer {
         guard due <= now else { return scheduleNextDecision(at: due) }
         nextEvictionAt = now + Limits.rebalanceInterval
         scheduleNextDecision(at: now + Limits.rebalanceInterval)
-        // Evict the instance with the largest memory reservation. Break ties in favour of evicting from the workload with more
-        // instances.
+        // Evict the instance with the largest memory reservation. On a tie, choose the instance whose workload has more instances.
         let movable = hostStatus.assignments.compactMap {
             slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,

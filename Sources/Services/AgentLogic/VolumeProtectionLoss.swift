@@ -14,7 +14,7 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
     /// The service that used the volume before the change.
     package let workload: WorkloadName
     package let protections: [Protection]
-    /// Whether any service still uses the volume after the change.
+    /// Whether any service still mounts the volume once the changed specs are applied.
     package let isMounted: Bool
 
     /// Returns the volumes that lose a protection.

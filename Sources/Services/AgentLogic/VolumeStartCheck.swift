@@ -1,5 +1,5 @@
-// Verifies that a volume's directory holds the expected data, so that no program starts on empty or older data, and no such data
-// is copied.
+// Verifies that a volume's directory holds the expected data. This keeps programs from starting on an empty or outdated
+// directory, and keeps such a directory from being copied.
 
 import Placement
 
@@ -17,17 +17,19 @@ package struct VolumeStartCheck {
         }
     }
 
-    /// The maximum number of disks recorded per volume. The limit is needed because the record is part of every host status.
+    /// The maximum number of mounted disks that a volume's `VolumeLineageRecord` lists. The limit is needed because that record
+    /// is part of every host status report.
     package static let disksMaximum = 16
 
     /// The state of the volume's directory; nil if the directory is missing.
     package var sighting: DirectoryState?
-    /// The volume's copies, and its directories on other hosts.
+    /// The other places that hold the volume's data: its copies, and its directories on other hosts.
     package var others: [VolumeReplica] = []
-    /// Whether a program is using the directory, or has just exited. If so, the volume isn't blocked for being empty or for
-    /// lacking writes that other hosts have.
+    /// Whether a program is using the directory, or has just exited. If so, the check doesn't block the volume when the directory
+    /// is empty, or when it lacks writes that other hosts have.
     package var isInUse = false
-    /// Whether there is evidence, other than its lineage record, that this host has had the volume.
+    /// Whether there is evidence that this host has had the volume before, apart from the stored record of the volume's lineage
+    /// (version history).
     package var wasHere = false
     /// Whether the deployment order was written for another machine that has the same host name.
     package var isOtherMachine = false
@@ -108,8 +110,8 @@ package struct VolumeStartCheck {
         return isEmptied ? .init(.emptied, host: holder) : nil
     }
 
-    /// Returns a start blocker if another copy of the volume has writes that this directory lacks, unless that copy was
-    /// explicitly overruled.
+    /// Returns a reason to block the start if another copy of the volume has writes that this directory lacks. A copy is ignored
+    /// if this directory's data was explicitly chosen over it (`chosenOver`).
     private func blockerForNewerData(of record: VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {
@@ -175,7 +177,7 @@ extension VolumeLineageRecord {
         isMade = true
     }
 
-    /// The marker that must be written to the directory before this record is stored; nil if none is needed.
+    /// The identity marker that must be written to the volume's directory before this record is stored; nil if none is needed.
     package var markerToWrite: VolumeIdentityMarker? {
         guard hold == nil, isMade, let lineage, marked?.epoch != lineage.point.epoch else { return nil }
         return lineage.marker

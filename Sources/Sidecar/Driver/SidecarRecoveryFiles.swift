@@ -62,7 +62,7 @@ final class SidecarRecoveryFiles {
         }
     }
 
-    /// Saves the addresses atomically, before the next effect is performed.
+    /// Saves the virtual address table atomically. The write finishes before the driver performs the core's next effect.
     func saveAddresses(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(

@@ -94,6 +94,7 @@ extension ByteBuffer {
 extension Limits {
     /// The flow-control window of a stream between the sidecar and its HTTP process.
     static let httpWindowBytes: Int = 256 << 10
-    /// The maximum size of an `HTTPProcessFrame`. The largest frames carry the request rules that several policies set for one client.
+    /// The maximum size of an `HTTPProcessFrame`. A frame is largest when it carries one client's HTTP request rules from several
+    /// policies.
     static let httpFrameBytesMaximum: Int = 64 << 20
 }

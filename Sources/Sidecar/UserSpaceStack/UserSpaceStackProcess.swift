@@ -66,7 +66,7 @@ package enum UserSpaceStackProcess {
         var step: UnsafePointer<CChar>?
         let result = mesh_sandbox(
             UInt32(descriptors), forwards ? UserSpaceStack.socketName : nil, &listener, &step)
-        // Set the parent-death signal again, because changing the user namespace may have cleared it.
+        // Entering the sandbox changes the user namespace, which may clear the parent-death signal. So set that signal again.
         mesh_set_parent_death_signal(SIGKILL)
         guard result == 0 else {
             let failed = step.map { String(cString: $0) } ?? "enter the sandbox"

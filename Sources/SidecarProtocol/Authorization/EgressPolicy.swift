@@ -1,9 +1,9 @@
 // The allowed destinations outside the mesh: the addresses that the sidecar has resolved for the names in `egress`, and the
 // addresses and networks that `egress` lists literally.
 //
-// A name's owner chooses its addresses, so internal addresses in an answer (this host, its links, private ranges) allow nothing.
-// Otherwise whoever controls `updates.example` could reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be listed
-// literally.
+// A name's owner chooses its addresses. So a DNS answer grants no access to internal addresses (this host, its network links,
+// private ranges). Otherwise whoever controls `updates.example` could point that name at 127.0.0.1 or 10.0.0.1 and reach them. An
+// internal address must be listed literally.
 
 import Identity
 import Primitives
@@ -83,8 +83,9 @@ package struct EgressPolicy: Sendable {
         return grant(for: Endpoint(address, port), at: scope)?.line
     }
 
-    /// Applies a resolver's answer, and returns the reachable addresses and the ranges that were granted for them. An unlisted
-    /// name adds no grants; its addresses are allowed by `public` or by their own entries.
+    /// Applies a DNS answer for `host`. Returns the addresses that the workload may reach, and the ranges granted for them. A
+    /// name that isn't listed in `egress` adds no grants: its addresses are allowed by the entry `public`, or by entries for
+    /// those addresses.
     package mutating func applyResolvedAddresses(
         _ host: String, _ addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {

@@ -67,7 +67,7 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
 /// The request rules of one policy that apply to one caller and port.
 package struct RequestRestriction: Hashable, Sendable {
     package struct Rule: Hashable, Sendable {
-        /// The reason for a refusal, as records print it.
+        /// The rule's name, which flow records show as the reason when the rule refuses a request.
         package let name: String
         package let requests: [RequestRule]
 
@@ -80,7 +80,7 @@ package struct RequestRestriction: Hashable, Sendable {
     /// Whether the restriction is enforced. False if the policy is in audit mode.
     package let isEnforced: Bool
     package var denied: [Rule]
-    /// The rule that requests must match, or nil if every request that isn't denied is allowed.
+    /// The allow rule that every request must match. If nil, a request is allowed unless a rule in `denied` matches it.
     package var allowed: Rule?
 
     package init(isEnforced: Bool, denied: [Rule] = [], allowed: Rule? = nil) {
@@ -104,9 +104,9 @@ package struct RequestRestriction: Hashable, Sendable {
 }
 
 extension Authorizer {
-    /// Returns the HTTP requests that `peer` may send to `port`, according to the configuration and the policies.
+    /// Returns which HTTP requests `peer` may send to `port`, according to the configuration and the policies.
     ///
-    /// - Parameter isMarkedOutside: whether the peer has declared that the flow carries an outside client.
+    /// - Parameter isMarkedOutside: whether the peer has declared that it is forwarding this flow for a client outside the mesh.
     package func requestPermissions(
         for peer: PolicySubject, isMarkedOutside: Bool, port: ServicePort, at now: Now
     )
@@ -166,7 +166,7 @@ package enum RequestDecision: Hashable, Sendable {
     case allowed(rule: String, objection: RequestRefusal? = nil)
     case refused(RequestRefusal)
 
-    /// The rule label of a caller without rules.
+    /// The text that stands in for the rule's name when a request is allowed because the caller has no request rules.
     package static let anyRule: String = "any"
     /// The rule label of a request that no rule allowed.
     package static let noRule: String = "none"
@@ -174,7 +174,7 @@ package enum RequestDecision: Hashable, Sendable {
 
 package enum RequestRefusal: Hashable, Sendable {
     case noRule
-    /// The rules for `outside/clients` refuse a client that another workload has forwarded.
+    /// Another workload forwarded the request for an outside client, and no request rule for `outside/clients` allows it.
     case noOutsideRule
     case ambiguousPath
     case policy(String)

@@ -81,8 +81,9 @@ package struct InstanceSelector {
         return all.filter { !kept.contains($0.link) }
     }
 
-    /// Returns the candidates of the version that `point` selects. The weight of a version without instances goes to the others.
-    /// If no listed version is running, all candidates are returned.
+    /// Returns the candidates that run the version that `point` selects from the weighted traffic split `shares`. A version
+    /// without instances is skipped, so the other versions get its share. Returns all candidates if no version in the split is
+    /// running.
     static func candidatesOfChosenVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {
@@ -116,7 +117,8 @@ package struct InstanceSelector {
         if near.load > 4 * far.load + 100 { return true }
         let latency = latency(near)
         guard far.experience.averageLatency != nil else {
-            // The farther instance has no measured latency. If the near one is slow, try the farther one with one flow at a time.
+            // The farther instance has no measured latency yet. If the near instance is slow, try the farther one, but send it
+            // only one flow at a time.
             return latency > 5_000_000 && far.experience.open == 0
         }
         return latency > 2 * self.latency(far) + 2_000_000

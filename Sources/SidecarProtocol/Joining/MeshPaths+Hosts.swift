@@ -3,7 +3,8 @@ import Workloads
 extension MeshPaths {
     /// The root key file of a host that has joined the domain. With this key, the host is a manager or may become one.
     package var managerKeyFile: String { trustDirectory + "/manager.key" }
-    /// The file that lists the hosts admitted by this host's root. It is stored in the issuer's directory, and so moves with it.
+    /// The file that lists the hosts that this host's root key has admitted. The file is in the issuer's directory, and so moves
+    /// with that directory.
     package var hostsFile: String { issuerDirectory + "/hosts" }
     /// The file with the issuer's invitations, and the hosts that have used them.
     package var invitationsFile: String { issuerDirectory + "/invitations" }

@@ -218,7 +218,8 @@ extension PolicyRule {
 }
 
 extension PolicyIndex.Condition {
-    /// This condition, and all wider conditions that it implies.
+    /// This condition, and all wider conditions that hold whenever it does. A version condition implies the same condition on
+    /// each shorter prefix of the version.
     fileprivate var impliedConditions: [PolicyIndex.Condition] {
         switch self {
         case .fromVersion(let version): version.matchingPrefixes.map { .fromVersion($0) }

@@ -127,15 +127,16 @@ package struct PolicyQuery: Hashable, Sendable {
     package var from: PolicySubject
     package var to: PolicySubject
     package var port: ServicePort
-    /// The channel to authorize, or nil if the query is about a flow.
+    /// The pub/sub channel to authorize, or nil if the query is about a network flow.
     package var channel: Channel?
-    /// Alternative descriptions of the same flow. A rule that denies any of them denies the flow, and a rule that allows one of
-    /// them is sufficient.
+    /// Other queries that describe the same flow. The flow is denied if a rule denies any of these queries. To allow the flow, a
+    /// rule needs to allow only one of them.
     package var beside: [PolicyQuery] = []
     /// Whether allow rules apply to this query when it is listed in another query's `beside`, as an alternative description of
     /// the flow. Deny rules always apply.
     package var mayAllow = true
-    /// Whether the callee authorizes each HTTP request of the flow. Nil if this end doesn't know, and leaves the check to the callee.
+    /// Whether the callee authorizes each HTTP request of the flow. Nil if the querying sidecar doesn't know, and so leaves the
+    /// check to the callee.
     package var isInspected: Bool?
 
     package enum Channel: Hashable, Sendable {
@@ -177,7 +178,8 @@ extension PolicyRule {
     private func matchesChannel(_ channel: PolicyQuery.Channel?, patterns: [String]) -> Bool {
         switch channel {
         case nil: false
-        // When the query asks whether any channel is allowed, a deny rule matches only if it covers all channels.
+        // The query asks whether at least one channel is allowed. So an allow rule matches whatever its patterns are, but a deny
+        // rule matches only if it covers all channels.
         case .any: action == .allow || patterns.contains("*")
         case .named(let name): patterns.contains { GlobPattern(Array($0.utf8)).matches(name) }
         }

@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 package struct PortProxyRules: Hashable, Sendable {
-    /// A line of `publish`, with the current decision that applies to all clients.
+    /// An entry of `publish`, with the part of the current admission decision that is the same for all clients.
     package struct Entry: Hashable, Sendable {
         package var publication: PortPublication
         package var decision: Decision
@@ -37,8 +37,8 @@ package struct PortProxyRules: Hashable, Sendable {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
 
-    /// Decides whether a client may use a `publish` entry that forwards to a callee. The entry is looked up again, because the
-    /// list may have changed.
+    /// Decides whether a client may use a `publish` entry that forwards to a callee. Searches `entries` for `line` instead of
+    /// taking an index, because the list may have changed.
     package func clientAdmissionDecision(_ line: PortPublication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
             $0.publication.sharesSocket(with: line) && $0.publication.callee == line.callee
@@ -80,7 +80,7 @@ package struct OutsideClientReport: Hashable, Sendable {
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
-    /// The workload that owns the port, or nil if it is this workload.
+    /// The workload that serves `port`, or nil if that is the reporting sidecar's own workload.
     package var callee: WorkloadName?
 
     package init(
@@ -99,8 +99,8 @@ package struct OutsideClientReport: Hashable, Sendable {
 }
 
 extension PolicyQuery {
-    /// Returns the policy query for a flow inside the mesh. A flow from a gateway, the sites server or the callee's port relay is
-    /// also checked as coming from outside clients.
+    /// Returns the policy query for a flow inside the mesh. Some callers forward outside clients: a gateway, the sites server and
+    /// the callee's port relay. A flow from such a caller is also checked as if it came from outside clients.
     package static func forFlow(
         from: PolicySubject, to: PolicySubject, _ port: ServicePort, isInspected: Bool? = nil
     ) -> PolicyQuery {
@@ -124,8 +124,9 @@ extension PolicyQuery {
         return question
     }
 
-    /// Returns the policy query for outside clients at a `publish` entry, or nil if the entry's clients don't count as outside
-    /// clients. The query covers both the target workload and the workload that admits the clients.
+    /// Returns the policy query for outside clients that connect through a `publish` entry. Returns nil if the entry has only
+    /// local clients, which don't count as outside clients. The query covers both the workload that publishes the port and the
+    /// workload to which the port forwards.
     package static func forOutsideClients(
         _ publication: PortPublication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuery? {
@@ -146,8 +147,9 @@ extension PolicyQuery {
 }
 
 extension Authorizer {
-    /// Decides whether outside clients may connect through a `publish` entry. The policy sees them as `outside/clients`, and is
-    /// checked for both the target workload and the one that admits them.
+    /// Decides whether outside clients may connect through a `publish` entry. In policy rules, these clients are named
+    /// `outside/clients`. The policy is checked for both the workload that publishes the port and the workload to which the port
+    /// forwards.
     package func mayAdmitOutsideClients(_ publication: PortPublication, _ index: Int, at now: Now) -> Decision
     {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }

@@ -3,9 +3,15 @@
 import Identity
 import Primitives
 
-/// A handshake payload, encoded as a canonical CBOR map with these keys: 0 and 1, the version range; 2, the leaf; 3, its chain
-/// (one issuer); 64, any additional record ciphers; 66, the ML-KEM key or ciphertext. Nodes add 100, the statements about
-/// managers, and 180, the sender's time.
+/// A handshake payload, encoded as a canonical CBOR map with these keys:
+///
+/// - 0 and 1: the range of protocol versions.
+/// - 2: the leaf certificate.
+/// - 3: the leaf's chain (one issuer).
+/// - 64: any additional record ciphers.
+/// - 66: the ML-KEM key or ciphertext.
+/// - 100 (nodes only): the trust bundle's statements about managers.
+/// - 180 (nodes only): the sender's time.
 struct PeerIdentityProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]

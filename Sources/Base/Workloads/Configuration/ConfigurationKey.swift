@@ -50,7 +50,8 @@ package struct ConfigurationKey: Sendable {
         case fixed
         /// The next start applies the value, and a reload ignores it.
         case atNextStart
-        /// The value tells the runner how to manage the workload. `mesh apply` applies it, and `mesh-launch` ignores it.
+        /// The value tells the runner how to manage the workload. A change takes effect through `mesh apply`; `mesh-launch`
+        /// ignores the value.
         case ofKeeping
     }
 
@@ -90,11 +91,12 @@ package struct ConfigurationKey: Sendable {
     package let differs: @Sendable (WorkloadConfiguration, WorkloadConfiguration) -> Bool
     /// Copies the key's value from the first configuration to the second.
     package let copy: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
-    /// Merges the key's value from the first configuration into the second. For a list, adds the entries that the second lacks.
+    /// Merges this key's value from the first argument into the second, `inout` configuration. For a list, adds the entries that
+    /// the second configuration lacks.
     package let extend: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
 
-    /// Whether the key is omitted from a generated config unless it is set. This is for hosts of release 0.2.0, which reject a
-    /// deployment order whose config has an unknown key.
+    /// Whether the key is omitted from a generated config unless it is set. Hosts that run release 0.2.0 need this, because they
+    /// reject a deployment order whose config has a key that they don't know.
     package private(set) var isWrittenOnlyIfSet = false
 
     package var isList: Bool {

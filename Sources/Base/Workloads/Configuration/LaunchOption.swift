@@ -1,4 +1,4 @@
-/// An option of mesh-launch that has no equivalent key in the config file.
+/// A command-line option of mesh-launch that has no equivalent key in the config file.
 package struct LaunchOption: Sendable {
     package let name: String
     /// The placeholder for the option's value; nil for a switch.

@@ -5,7 +5,8 @@ import Primitives
 /// Servers disagree on escapes, backslashes, `;parameters` and repeated slashes, and mesh forwards paths unchanged. So the raw
 /// form interprets none of these, and the normalized form interprets all.
 package struct RequestPath: Hashable, Sendable {
-    /// The path as sent, with its percent escapes in a canonical spelling. Only bytes that a URL can't contain are decoded.
+    /// The path as the client sent it, except for its percent escapes. An escape is decoded only if a URL can't contain its byte
+    /// literally. The other escapes are kept, with upper-case hex digits.
     let raw: [UInt8]
     /// The path decoded once, with `\` as `/`, without parameters, and with slashes merged.
     let normalized: [UInt8]
@@ -14,8 +15,8 @@ package struct RequestPath: Hashable, Sendable {
     private static let dot: UInt8 = UInt8(ascii: ".")
     private static let percent: UInt8 = UInt8(ascii: "%")
 
-    /// Parses a request target. Returns nil if the target is malformed, or if a server could resolve it to a path that differs
-    /// from both the raw and the normalized form.
+    /// Parses an HTTP request target. Returns nil if the target is malformed, or if some server could resolve it to a path that
+    /// is neither `raw` nor `normalized`.
     package init?(target: [UInt8]) {
         guard let path = Self.path(in: target) else { return nil }
         var raw: [UInt8] = []
@@ -55,13 +56,13 @@ package struct RequestPath: Hashable, Sendable {
     /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
     var lenientForm: [UInt8] { Self.lenientComparisonForm(normalized) }
 
-    /// The paths that different servers could read this path as, each in the lenient form that deny rules compare. Nil if servers
-    /// disagree on where a `;parameter` ends.
+    /// The ways in which different servers could interpret this path. Each is in the lenient form that deny rules compare (see
+    /// `lenientForm`). Nil if servers disagree on where a `;parameter` ends.
     package var lenientInterpretations: [[UInt8]]? {
         guard !hasSeparatorInParameter else { return nil }
         guard raw != normalized else { return [lenientForm] }
-        // With several leading separators, also try the path without its first segment, because a URL parser reads the `a` of
-        // //a/b as a host.
+        // A URL parser reads the `a` in `//a/b` as a host name. So if the path starts with several separators, also try it
+        // without its first segment.
         let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
         guard rest.startIndex > 1 else { return [lenientForm, Self.lenientComparisonForm(raw)] }
         let tails: [ArraySlice<UInt8>] = [

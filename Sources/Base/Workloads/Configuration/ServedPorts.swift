@@ -52,7 +52,7 @@ extension WorkloadConfiguration {
 }
 
 extension ConfigurationKey {
-    /// Returns a copy of this key whose entries may also map to another port of the program, or be a port range.
+    /// Returns a copy of this key that also accepts port mappings (`80:8080`) and port ranges (`50000-50100/udp`) as entries.
     func supportingPortMappings() -> ConfigurationKey {
         let plain = self
         return ConfigurationKey(

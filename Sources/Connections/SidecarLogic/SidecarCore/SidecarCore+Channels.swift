@@ -261,7 +261,7 @@ extension SidecarCore {
         scheduleRetry(subscriber: id, wasOpen: wasOpen, isRefused: isRefused)
     }
 
-    /// Schedules a retry if the link being removed was a dial to a subscriber.
+    /// Called when the connection `link` is removed. Schedules a retry if that connection was still dialling a subscriber.
     mutating func retrySubscriberDial(on link: LinkID) {
         guard case .diallingSubscriber(let id)? = links[link]?.phase else { return }
         scheduleRetry(subscriber: id, wasOpen: false, isRefused: false)
@@ -349,7 +349,7 @@ extension SidecarCore {
             .refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
     }
 
-    /// Returns the record for a message that is denied, or would be if the policy weren't in audit mode.
+    /// Returns the flow record for a pub/sub message that is denied, or that would be denied if the policy weren't in audit mode.
     package func messageDenialRecord(
         of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now
     )
@@ -389,12 +389,13 @@ extension SidecarCore {
 }
 
 extension ServicePort {
-    /// The pseudo-port of channel flows, in OPEN frames and in the core. Records and policies use 6379.
+    /// The pseudo-port that marks a pub/sub channel flow, in OPEN frames and inside `SidecarCore`. Flow records and policies use
+    /// port 6379 for such a flow instead.
     static let channels = ServicePort(0, .tcp)
 
     package var isChannelPort: Bool { self == .channels }
 
-    /// The port as shown in flow records.
+    /// The port to show in flow records: the state store's port for the pub/sub pseudo-port, and otherwise this port.
     var portForRecords: ServicePort { isChannelPort ? VirtualAddressRange.statePort : self }
 }
 
@@ -402,6 +403,7 @@ extension Limits {
     /// The maximum number of subscriber instances, and of publisher instances, per sidecar.
     package static let channelListenersMaximum = 256
     package static let publishersMaximum = 256
-    /// The retry delay for a subscriber that refuses, if nothing is known to have changed.
+    /// The delay before retrying a subscriber that refused the channel flow. Applies if nothing is known to have changed since
+    /// the refusal.
     package static let refusedListenerDelay = MonotonicTime.Duration.seconds(10)
 }

@@ -56,7 +56,7 @@ extension SidecarCore {
         applyPolicyExchangeEvents(exchange?.verifyDeferredBeacon(at: now) ?? [])
     }
 
-    /// Handles a large policy that was parsed in the background.
+    /// Handles the result of parsing a large policy on a background thread. `head` is that policy's version identifier.
     mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyHead) {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
@@ -268,7 +268,7 @@ extension SidecarCore {
         if isOwn { registerWithNode() }
     }
 
-    // MARK: Policy agreement with peers
+    // MARK: Checking that peers have the same policy
 
     /// Renews the leases of peers that use the policy that this sidecar has just adopted, and that reported so earlier. Each
     /// lease is counted from the time of the peer's report.
@@ -322,6 +322,6 @@ extension SidecarCore {
 extension Limits {
     /// How long to wait for the newer policy that a renewed certificate requires, before all connections are blocked.
     package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
-    /// A one-time extension of `policyArrivalDuration`, granted if the policy has arrived and is still being parsed.
+    /// Extra time that is added once to `policyArrivalDuration` if the required policy has arrived but is still being parsed.
     package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)
 }

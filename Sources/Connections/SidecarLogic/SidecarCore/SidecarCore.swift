@@ -37,14 +37,14 @@ package struct SidecarCore {
     package internal(set) var renewalProblem: String?
     /// The virtual address ranges. Set before the first certificate arrives.
     package var ranges = LaunchAddressRanges()
-    /// Identifies this instance to peers if it has its own address. Set before the first certificate arrives.
+    /// This instance's addressing information for its peers, if it has its own address. Set before the first certificate arrives.
     package var statement: InstanceAddressInfo?
     var ownInstanceAddress: UInt32?
     /// The paused connection attempts that are waiting for a session with a target instance, each mapped to the target's virtual
     /// address.
     var instanceDials: [HeldDialID: UInt32] = [:]
     var addresses: VirtualAddressTable?
-    /// The virtual address table saved by the previous sidecar process. It is adopted once the trust domain is known.
+    /// The virtual address table that the previous sidecar process saved. The core adopts the table once it knows the trust domain.
     let restoredAddresses: VirtualAddressTable?
     var endpoints = OwnEndpoints()
     var detours = FallbackRelays()
@@ -53,7 +53,7 @@ package struct SidecarCore {
     var handledCallbacks = RecentCallbackIDs()
     var callbackRateLimit = TokenBucket(
         burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
-    /// The number of refused callback requests.
+    /// The number of peers' callback requests (requests to be dialled by this sidecar) that were refused.
     package internal(set) var refusedCalls: UInt64 = 0
     var isNodeConnected = false
     var announcedSequence: UInt64 = 0
@@ -63,7 +63,7 @@ package struct SidecarCore {
     var flows: [FlowHandle: Flow] = [:]
     /// The other replicas of this workload's state store. Empty if it has no store.
     var replicas: [InstanceID: Replica] = [:]
-    /// The replicas reported to the state store as reachable, and the session used for each.
+    /// The replicas that this sidecar has reported to its state store as reachable, each mapped to the session that reaches it.
     var reachedReplicas: [InstanceID: LinkID] = [:]
     var replicaPeersMaximum = Limits.replicaPeersMaximum
     var knownReplicasMaximum = Limits.knownReplicasMaximum
@@ -80,8 +80,8 @@ package struct SidecarCore {
     var downPorts: Set<ServicePort> = []
     /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
-    /// The workloads that have called this one, each with the address to which its name resolves. A reverse lookup may change the
-    /// address.
+    /// Maps each workload that has called this one to the address to which the caller's name resolves. A reverse DNS lookup may
+    /// change that address.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
     var egressNames = EgressLookupTable()
@@ -96,14 +96,14 @@ package struct SidecarCore {
     /// load balancing.
     var splits: [WorkloadName: VersionShares] = [:]
     var chances: SeededRandom
-    /// The number of calling peers so far, which is the sequence number for the next one.
+    /// The number of callers that have been given a sequence number. The next caller gets this value as its number.
     var callerCount: UInt32 = 0
     /// Whether the program is hidden from callers because it isn't ready. A replacement sidecar starts with
     /// false, because its program is already running.
     var isWithheld: Bool
-    /// Whether callers have been notified that this instance is being replaced.
+    /// Whether this instance is being replaced by a new one, and has notified its callers of that.
     var isLeaving = false
-    /// Whether the program has exited and its remaining bytes are being delivered.
+    /// Whether the program has exited, and the sidecar is still delivering the bytes that remain in its flows.
     var isDraining = false
     /// The authorization data of flows that were cut while handling the current input. Covers the flows whose sockets may still
     /// deliver received bytes.
@@ -112,28 +112,28 @@ package struct SidecarCore {
     var exchange: PolicyExchange<PolicySource>?
     /// Whether the policy deadline was extended once, because the policy was still loading.
     var isPolicyDeadlineExtended = false
-    /// The parsed policy, set only while `policyRead` is being handled.
+    /// The policy that the background thread has parsed. Non-nil only while the input `policyRead` is being handled.
     var readPolicy: ParsedPolicy?
     /// A policy that arrived before the first certificate.
     var earlyPolicy: [UInt8]?
-    /// Whether the I/O layer can't write flow records as fast as they are produced.
+    /// Whether the queue of flow records is full, because the I/O layer can't write them as fast as they are produced.
     package internal(set) var isRecordingPressed = false
     /// The workload's refused name lookups and connection attempts.
     package internal(set) var refusals = RefusedAttemptCounter()
-    /// Whether the I/O layer reports connections that found no listener.
+    /// Whether the I/O layer tells the core about connection attempts that found no listener.
     var seesRefusedDials = false
     /// The sequence number of the last port query.
     var lastPortQuery: UInt64 = 0
 
-    /// The time of the first scan of the program's sockets, or nil before then.
+    /// When the program's sockets were first scanned, which starts the wait for its listening ports. Nil before that scan.
     var portsAwaitedSince: MonotonicTime?
-    /// When each UDP socket that may be a client socket was first seen.
+    /// The program's UDP ports that may belong to client sockets instead of servers, and when each port was first seen.
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
-    /// The `gatewayPorts` at which the program listens.
+    /// The ports that gateways may connect to (`gatewayPorts`) and on which the program is listening.
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy enforces.
     package internal(set) var portProxyRules = PortProxyRules()
-    /// The values from which `portProxyRules` were last computed: the decision epoch, `isBlockedByRecordQueue`, and the latest beacon's expiry.
+    /// Detects stale `portProxyRules`: the `decisionEpoch`, `isBlockedByRecordQueue` and beacon expiry they were computed from.
     private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// The time of the input that is being handled.
@@ -199,7 +199,7 @@ package struct SidecarCore {
         self.instance = instance
         self.incarnation = incarnation
         self.now = now
-        // The instance ID is random, so it can serve as the seed.
+        // Seed the load balancer's random source from the instance ID, which is itself random.
         chances = SeededRandom(seed: instance.bytes.reduce(incarnation) { $0 &* 31 &+ UInt64($1) })
         authorizer = Authorizer(configuration: configuration, gate: gate)
         egress = EgressPolicy(configuration)
@@ -213,13 +213,13 @@ package struct SidecarCore {
         (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
     }
 
-    /// Returns the local address and port to which an inbound flow is delivered. Like all per-flow queries, the method is
-    /// mutating because a non-mutating call would copy the whole core.
+    /// Returns the local address and port to which an inbound flow is delivered. Like the other methods called for each flow,
+    /// this one is `mutating` because a non-mutating call would copy the whole `SidecarCore`.
     package mutating func localDestination(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
 
-    /// When the I/O layer must send `.deadline`, unless another input arrives first.
+    /// The time at which the I/O layer must pass the input `.deadline` to the core, unless another input arrives first.
     package var nextDeadline: MonotonicTime? {
         mutating get { timers.next }
     }
@@ -230,7 +230,7 @@ package struct SidecarCore {
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
         if !cutSubjects.isEmpty { cutSubjects.removeAll(keepingCapacity: cutSubjects.capacity <= 64) }
-        // Detect a clock step that the I/O layer hasn't reported.
+        // Detect a jump of the wall clock that the I/O layer hasn't reported.
         if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { handleClockStep() }
         handle(input)
         fireTimers()
@@ -356,14 +356,14 @@ extension SidecarCore {
     struct Callee {
         var interest: CalledPorts
         var address: UInt32
-        /// Whether the sidecar should stay connected to this callee. Set permanently on first use, or at startup if `calls` lists
-        /// no port.
+        /// Whether the sidecar should stay connected to this callee. Becomes true when the callee is first used, or at startup if
+        /// its entry in `calls` lists no port, and then stays true.
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: AnnouncedInstance] = [:]
-        /// The sessions available to flows, one per instance. The first session is preferred if several are equally good.
+        /// The sessions that can carry flows, one per callee instance. Among equally good sessions, the earliest in the list wins.
         var sessions: [LinkID] = []
-        /// Whether initial discovery is over: the instances have sent their verdicts or timed out.
+        /// Whether initial discovery is over: the callee's instances have reported which ports they allow, or have timed out.
         var isSettled = false
         var listeners: Set<ServicePort> = []
         var queries: [DNSQueryID] = []
@@ -401,10 +401,10 @@ extension SidecarCore {
         var certificate: Certificate
         var issuer: Certificate
         var expiry: MonotonicTime
-        /// The dial in progress.
+        /// The connection that is being dialled to this instance, or nil if no dial is in progress.
         var link: LinkID?
         var failures: UInt64 = 0
-        /// The number of callback requests since the last successful connection.
+        /// How often this sidecar has asked the instance to dial back, since the last successful connection.
         var requests: UInt64 = 0
 
         var host: String? { issuer.hostName }
@@ -439,7 +439,7 @@ extension SidecarCore {
         /// refuses this workload.
         var earlierFailures: UInt64 = 0
         var path = SessionConnectionPath.direct
-        /// The reason why the session doesn't use the direct path, or nil if it does.
+        /// The reason why the session isn't a direct connection to the peer, or nil if it is one.
         var obstacle: String?
         /// Whether another session with the same instance has superseded this one; see `retireSession`.
         var isRetired = false
@@ -449,7 +449,7 @@ extension SidecarCore {
         var interest: CalledPorts?
         /// The peer's pending port query.
         var question: PortQuery?
-        /// Whether the peer has ever replied to a port query with the query's number.
+        /// Whether the peer has ever answered a listening-ports query with a reply that echoes the query's number.
         var supportsPortQueries = false
         var sentVerdicts: PortVerdicts?
         /// The peer's latest verdicts (allow, deny or down) for the ports that this workload calls. Nil until the first arrive.
@@ -460,7 +460,7 @@ extension SidecarCore {
         var route = SessionRoutingInfo()
         /// The authorization to replicate this workload's state store over the session, or nil if the session carries no state.
         var replicaPermit: FlowPermit?
-        /// When the wait for a message from the remote replica started.
+        /// When this sidecar began waiting for a message from the replica at the other end; nil if it isn't waiting.
         var stateAwaited: MonotonicTime?
         /// The ports for which a denial was already recorded during `deniedEpoch`.
         var denied: Set<ServicePort> = []
@@ -471,7 +471,7 @@ extension SidecarCore {
         enum Phase { case waiting, opening, open }
 
         let direction: FlowDirection
-        /// The flow's ID, which is the same at both ends. Nil until the flow has a stream.
+        /// The flow's ID, which both sidecars share. Nil until the flow is assigned a stream in a session.
         var id: FlowID?
         /// The workload at the other end.
         let workload: WorkloadName

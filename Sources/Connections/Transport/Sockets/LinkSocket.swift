@@ -13,7 +13,7 @@ import SystemIO
 protocol LinkSocketHandler: AnyObject {
     /// Handles received bytes. They are valid only during this call, because their storage is reused for the next read.
     func socketDidRead(_ bytes: inout ByteBuffer)
-    /// Called when the socket can accept more output, after `hasRoom` was false or `hasTurnQueued` was true.
+    /// Called when the socket can accept more output again: `hasRoom` has become true, or `hasTurnQueued` has become false.
     func socketDidBecomeWritable()
     /// Called once, as the final callback, when the socket has closed. Never called from inside a call to the socket.
     func socketClosed(_ socket: LinkSocket, _ why: String)
@@ -41,10 +41,11 @@ final class LinkSocket: SocketHandler {
     private var isFinished = false
 
     let isLocal: Bool
-    /// The descriptors to send with the next bytes, and the received descriptors that haven't been claimed yet.
+    /// The descriptors to send with the next bytes. `borrowed`, below, holds the received descriptors that haven't been taken yet.
     private var lent: [Int32] = []
     private var borrowed: [Int32] = []
-    /// Whether sending is paused because the kernel temporarily accepts no more descriptors, although it has room for bytes.
+    /// Whether sending is paused because the kernel temporarily refuses to pass more file descriptors. The socket still has room
+    /// for bytes.
     private var isResting = false
 
     /// Wraps a connected socket, and takes ownership of `descriptor`.

@@ -31,7 +31,7 @@ enum IssuerProgram {
             NodeProgram.writeLogLine("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-        // Start even if the domain is broken. The problem is checked again and reported for each client request.
+        // Start even if the trust domain's files can't be loaded. Each client request checks them again and reports the problem.
         let source = IssuerDomainCache(paths: paths)
         let server = startServer(source, watch: watch, on: eventLoop)
         watch.run { event in

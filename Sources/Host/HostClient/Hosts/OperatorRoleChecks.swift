@@ -81,7 +81,8 @@ package enum OperatorRoleChecks {
         ]
     }
 
-    /// Returns the finding about operator hosts, for a domain whose root key is stored offline.
+    /// Returns a `mesh check` finding on whether at least two hosts may operate the domain. Used if the domain's root key is
+    /// stored offline.
     private static func operatorFinding(for hosts: [KnownHost]) -> Finding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {

@@ -1,4 +1,5 @@
-// Sends policies to the node: this side announces a policy's head (its identifier), and the node requests the parts that it lacks.
+// Sends policies to this host's node. The uploader announces a policy's head (its version identifier), and the node then requests
+// the parts of the policy that it lacks.
 
 import Glibc
 import HostSupport
@@ -33,7 +34,8 @@ package struct PolicyUploader: ~Copyable {
         return true
     }
 
-    /// Announces the policy's head, serves the node's requests, and returns once the node announces the same head.
+    /// Announces the policy's head (its version identifier), and sends the parts that the node requests. Returns once the node
+    /// announces the same head.
     private func upload(_ policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))

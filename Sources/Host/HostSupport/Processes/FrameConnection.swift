@@ -40,8 +40,8 @@ package struct FrameConnection: ~Copyable {
     /// Sends a frame. If the peer has disconnected, the next read reports that.
     package func send(_ body: [UInt8]) { try? FramedStream(descriptor: descriptor).write(body) }
 
-    /// Waits until data or end of file arrives, and returns false on timeout. Unlike a `receive` that times out, this consumes no
-    /// bytes.
+    /// Waits until data or end of file arrives, and returns false on timeout. This method reads nothing, whereas `receive` may
+    /// consume bytes before it times out.
     package func awaitInput(milliseconds: Int) -> Bool {
         Poll.wait(for: .input(descriptor), milliseconds: milliseconds) == .ready
     }

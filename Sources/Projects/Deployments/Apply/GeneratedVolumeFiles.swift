@@ -28,8 +28,8 @@ package struct GeneratedVolumeFiles {
         }
     }
 
-    /// Returns the files of a generated volume. Empty for a compose secret or config that is too large to embed in an order, or
-    /// that this user won't be able to read.
+    /// Returns the files that a generated volume will contain. Returns none for a compose secret or config that is too large to
+    /// embed in a deployment order, or that the current user won't be able to read.
     package mutating func files(of volume: String) throws -> [EmbeddedFile] {
         guard let file = managed[volume] else {
             let sorted: [(key: String, value: [UInt8])] = (ofManifests[volume] ?? [:]).sorted {
@@ -51,8 +51,8 @@ package struct GeneratedVolumeFiles {
         ]
     }
 
-    /// Returns the host ids of the file's owner. Determines them by changing the owner of an empty file, because only the
-    /// launcher knows the subordinate ids.
+    /// Returns the user and group ids that the file's owner maps to on the host. Only the launcher knows the subordinate id
+    /// ranges, so this method gives an empty temporary file that owner and reads the ids back.
     private mutating func hostOwnerIDs(of file: ComposeWorkload.SecretOrConfigFile) throws -> (
         user: UInt32, group: UInt32
     ) {

@@ -97,7 +97,8 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// Returns whether the domain already stores the data for this mount path, so that the path needn't exist in this checkout.
+    /// Returns whether the domain already stores the data of the bind mount `path` in a volume. If so, the path needn't exist in
+    /// this copy of the project's directory.
     private static func isDataStoredInDomain(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
@@ -114,7 +115,8 @@ package struct LoadedComposeProject {
         } == true
     }
 
-    /// Returns `path` in the absolute form with which another machine reads the same project.
+    /// Returns `path` as the absolute path under which another machine reads the same project. Symbolic links are resolved only
+    /// if the project's identity has `followsLinks` set.
     package func portablePath(_ path: String) -> String {
         known.identity.followsLinks
             ? FilePath.resolvingSymlinks(LogicalPath.absolute(path)) : LogicalPath.absolute(path)
@@ -170,14 +172,15 @@ package struct LoadedComposeProject {
         for (name, spec) in deployedSpecs(in: paths) where spec.source != source {
             let directory: String = FilePath.directory(of: spec.source)
             let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""
-            // There is no collision if the other project has an explicit name, or its directory was renamed or is on another host.
+            // Skip a deployed workload that can't collide: its project has an explicit name, or its project directory was renamed
+            // or is on another host.
             guard spec.isFromCompose,
                 ProgramName.sanitized(ownName) == ProgramName.sanitized(plan.project.name),
                 FileStatus(spec.source) != nil,
                 FilePath.resolvingSymlinks(directory) != FilePath.resolvingSymlinks(plan.project.directory)
             else { continue }
-            // Check whether the workload is deployed only locally, because a domain-wide project may have been applied from a
-            // directory on another host.
+            // Determine whether the workload is deployed only on this host. If it is deployed domain-wide instead, its project
+            // may have been applied from a directory on another host.
             let isOwn = StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec == nil
             // For a project received from another machine, the directory on this host is expected to differ from the directory
             // where the project was first applied.
@@ -268,10 +271,11 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// The settings that are applied differently than written, a line each.
+    /// A note line for each setting that mesh applies differently from how the compose file specifies it.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
-            // Skip findings about a whole service, because it is expected that a service with a disabled profile doesn't run.
+            // Skip findings that are about a whole service instead of one of its settings. A service with a disabled profile
+            // isn't expected to run, and so needs no note.
             guard case .otherwise(let how) = finding.fate, finding.key.count(where: { $0 == "." }) > 1 else {
                 return nil
             }

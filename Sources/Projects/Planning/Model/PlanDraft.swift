@@ -16,7 +16,8 @@ final class PlanDraft {
     let facts: DomainFacts
     let defect: PlannerDefect
     var plan = ChangePlan()
-    /// The volumes of bind mounts whose directory on this host differs from the files that the service uses.
+    /// The volumes that back bind mounts, for which the mounted directory on this host differs from the files that the service
+    /// actually uses.
     var volumesWithOtherFiles: Set<String> = []
     private(set) var openQuestions: [PlanQuestion] = []
     private var asked: Set<PlanQuestion> = []
@@ -110,8 +111,8 @@ final class PlanDraft {
         }
     }
 
-    /// Throws if one of the workloads runs on a host with an earlier release. That host would ignore the stop timeout, and might
-    /// kill a program that the user wants to wait for.
+    /// Throws if one of the workloads runs on a host whose mesh release is too old for a stop timeout. That host would ignore the
+    /// timeout, and might kill a program that the user wants to wait for.
     func requireStopTimeoutSupport(of names: [WorkloadName]) throws(PlanRefusal) {
         for status in facts.domain?.view.hosts.filter(\.isAlive).map(\.hostStatus) ?? []
         where status.details.generation < HostStatus.Details.projectsGeneration {
@@ -138,7 +139,8 @@ final class PlanDraft {
         return SHA256.hash(CBOR.array([.bytes(facts.entropy), .unsigned(derivedCount)]).encoded())
     }
 
-    /// Returns the spec with a salt added, if it has none. mesh's internal specs get no salt, because every host may read them.
+    /// Returns the spec with a salt added, if it has none. The salt keeps hosts from testing password guesses against the spec's
+    /// hash. mesh's internal specs get no salt, because every host may read them anyway.
     func salted(_ given: WorkloadSpec) -> WorkloadSpec {
         guard given.saltLine.isEmpty, !IdentityPattern.meshOwn.matches(given.workload) else { return given }
         var spec: WorkloadSpec = given
@@ -146,9 +148,9 @@ final class PlanDraft {
         return spec
     }
 
-    // MARK: Planner queries
+    // MARK: Queries for facts that the planner lacks
 
-    /// Returns the answer to a query. If there is none yet, records the query as open and returns nil.
+    /// Returns the answer that `facts` holds for a query. If there is none yet, adds the query to `openQuestions` and returns nil.
     @discardableResult
     func ask(_ question: PlanQuestion) -> PlanAnswer? {
         if let answer = facts.answers[question] { return answer }
@@ -168,8 +170,8 @@ final class PlanDraft {
         if case .files(let value)? = ask(question) { value } else { [] }
     }
 
-    /// Returns the state that a path will have after the operations planned so far. Assumes an empty directory while the query is
-    /// unanswered.
+    /// Returns the state that a path will have after the operations planned so far. Until the planner's query about the path is
+    /// answered, assumes an empty directory.
     func state(of path: String) -> PathState {
         if newDirectories.contains(path) { return .emptyDirectory }
         if case .path(let state)? = ask(.path(path)) { return state }

@@ -1,6 +1,6 @@
-// On an orderly shutdown, a host first hands its workloads over, as with `mesh hosts drain`. Workloads that only this host can
-// run are stopped, and their volume copies are updated a last time. A single instance that appears to keep data in its
-// container's files isn't handed over, and restarts here after the reboot.
+// On an orderly shutdown, a host first hands its workloads over to other hosts, as with `mesh hosts drain`. Workloads that only
+// this host can run are stopped, and the copies of their volumes are updated a last time. A single-instance workload isn't handed
+// over if it appears to keep data in its container's file system. Such a workload restarts here after the reboot.
 
 import Glibc
 import Identity
@@ -10,9 +10,9 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The steps of a shutdown before and after the hand-over.
+/// The steps of a shutdown that come before and after the handover of workloads to other hosts.
 private enum ShutdownStep: Equatable {
-    /// `mesh` checks whether the containers that could be handed over hold data outside their mounts.
+    /// A `mesh` child process is checking whether the containers that could move to another host hold data outside their mounts.
     case marking(process: pid_t, until: MonotonicTime)
     /// The workloads are being stopped. The domain's store keeps running, because the final volume copies need it.
     case endingPrograms
@@ -29,9 +29,9 @@ final class ShutdownSequence {
 
     private let launch: LauncherSpawner
     private let log: (String) -> Void
-    /// The deadline for other hosts to take over, or nil if the host isn't shutting down.
+    /// The deadline for other hosts to take over this host's workloads, or nil if this host isn't shutting down.
     private var handoverDeadline: MonotonicTime?
-    /// The current step; nil before the shutdown and during the handover.
+    /// The current shutdown step. Nil before the shutdown, and while workloads are being handed over to other hosts.
     private var step: ShutdownStep?
     private var announcement: ShutdownAnnouncement?
 
@@ -58,7 +58,8 @@ final class ShutdownSequence {
         step = .marking(process: process, until: now + Limits.markingDuration)
     }
 
-    /// Returns the running single-instance container workloads that have no home host, and so could move.
+    /// Returns the running container workloads that could move to another host: those with a single instance and no home host (a
+    /// host that stores their volumes).
     private func movableContainerWorkloads(_ supervisor: InstanceSupervisor) -> [WorkloadName] {
         supervisor.kept.values.filter { entry in
             let placement: PlacementSettings = entry.spec.placement
@@ -130,7 +131,7 @@ final class ShutdownSequence {
         }
     }
 
-    /// Returns whether the wait for the other hosts to learn of the shutdown is over.
+    /// Returns whether this host can stop waiting for the other hosts to learn that it is shutting down.
     private func isAnnouncementComplete(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
     )

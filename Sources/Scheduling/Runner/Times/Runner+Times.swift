@@ -42,7 +42,8 @@ extension Runner {
     /// Returns when the schedules must next be checked. The wait is at most a minute, because the wall clock may be set meanwhile.
     func nextScheduleCheck(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isSynced(at: now) && !shutdown.isActive }
-        // Poll at 250 ms while runs wait for the other hosts' statuses, because those runs are already due.
+        // Scheduled runs that wait for the other hosts' statuses are already due, so their delay would be zero. Poll every 250 ms
+        // instead.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
         return ([timetable.next] + heard.map(\.updates.nextUpdateTime)).compactMap { $0 }.min()
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
@@ -77,7 +78,7 @@ extension ManagedInstanceFiles {
 }
 
 extension WorkloadSpec {
-    /// Returns `times` with the program's time zone (`TZ`), unless the schedule names a zone itself.
+    /// Returns the schedule `times` with its time zone set to the program's `TZ` variable, unless the schedule already names a zone.
     func withProgramTimeZone(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times

@@ -1,4 +1,5 @@
-// Answers another host's query, but only about the workloads that its operator key covers, and only while that key is valid.
+// Answers another host's query. The answer covers only the workloads for which that host's operator key has rights, and is given
+// only while that key is valid.
 
 import AgentLogic
 import Glibc

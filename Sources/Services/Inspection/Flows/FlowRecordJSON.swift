@@ -40,7 +40,7 @@ package struct FlowRecordJSON {
         let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
         guard let identity = end["identity"].text, !identity.isEmpty else { return host }
         guard let name = (try? SPIFFEIdentity(parsing: identity))?.workload else { return identity }
-        // For a gateway's flow, show the outside client's address instead of the gateway.
+        // If this end is the gateway, show the address of the outside client that it forwards, instead of the gateway's name.
         if name == .gateway, json["flow_id"].text != nil { return host }
         return name.namespace == "default" ? name.name : name.description
     }

@@ -6,7 +6,7 @@ import Workloads
 
 struct LogDirectoryReader {
     let directory: LogDirectory
-    /// Whether the reader continues into the directory's newer files.
+    /// Whether the reader follows log rotation into newer files. False if the reader was created for a single file.
     private let isWhole: Bool
     /// The remaining files; the first is being read.
     private var files: [OpenLogFile]
@@ -18,7 +18,7 @@ struct LogDirectoryReader {
     private(set) var next: OutputLine?
 
     private var filter: LogFilter?
-    /// The next position in the buffer of each of the filter's literal substrings (`needles`).
+    /// For each literal substring that the filter searches for (`needles`), the position of its next occurrence in the buffer.
     private var hits: [Int] = []
 
     /// - Parameter since: files that were last written before this time, in seconds since 1970, are skipped.
@@ -37,9 +37,9 @@ struct LogDirectoryReader {
         files = [file]
     }
 
-    /// Skips the files that aren't needed for the last `count` lines.
+    /// Skips the older log files that hold none of the last `count` lines.
     ///
-    /// - Returns: how many of the program's lines remain: at least `count`, or all that exist.
+    /// - Returns: the number of the program's lines in the remaining files. This is at least `count`, unless the whole log has fewer.
     mutating func skipFiles(keepingLastLines count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
         var lines = 0
         for (index, file) in files.enumerated().reversed() {

@@ -1,4 +1,5 @@
-// The lines that `mesh logs` selects, in the form sent to other hosts, and the origin of a line.
+// Describes which log lines `mesh logs` selects, in the form that is sent to other hosts. Also describes the log directory that a
+// line came from.
 
 import Glibc
 import HostClient
@@ -16,9 +17,10 @@ package struct LogSelection {
     package var grep: String?
     package var ignoresCase = false
     package var follows = false
-    /// Only lines before this time are selected. The format is that of `since`, and the requesting host applies the limit.
+    /// If set, only lines before this time are selected. The format is the same as for `since`. The host that requests the logs
+    /// applies this limit.
     package var until: String?
-    /// Whether the output of removed and replaced containers is omitted, as it is in Docker.
+    /// Whether to omit the log output of containers that have been removed or replaced, as Docker does.
     package var isOfCurrentFiles: Bool = false
 
     package init(
@@ -39,7 +41,7 @@ package struct LogSelection {
         patterns.contains { fnmatch(InstanceName($0).workload, workload, 0) == 0 }
     }
 
-    /// Returns whether a log directory matches a pattern.
+    /// Returns whether a log directory of `workload` matches any of `patterns`.
     ///
     /// - Parameter numbers: the numbers of the instances to which the directory may belong.
     func matches(_ workload: String, numbers: [UInt32]) -> Bool {

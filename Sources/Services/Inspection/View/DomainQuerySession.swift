@@ -35,13 +35,14 @@ package struct DomainQuerySession {
     /// The accumulated warnings, to be printed on standard error.
     package private(set) var warning = ""
     package private(set) var exitCode: Int32 = 0
-    /// The workloads deployed across the domain, and those deployed locally on other hosts.
+    /// The workloads that other hosts may run: those deployed to the whole domain, and those that another host has deployed only
+    /// on itself.
     package private(set) var shared: Set<WorkloadName> = []
 
     /// Loads the domain's hosts and workloads, and chooses which hosts to query.
     ///
-    /// - Parameter isHere: returns whether the named workload is on this host. Called only if the name matches none of the
-    ///   `shared` workloads.
+    /// - Parameter isHere: returns whether the workload `name` is on this host. Called only if `name` matches no workload in
+    ///   `shared`, the workloads that other hosts may run.
     package init(
         _ options: HostSelection, _ paths: MeshPaths, about name: String? = nil,
         isHere: () -> Bool = { false }
@@ -76,7 +77,7 @@ package struct DomainQuerySession {
         known.removeAll { $0.hostStatus.host != host }
     }
 
-    /// Returns the shared workloads that match `NAME` or `NAMESPACE/NAME`, ignoring an instance number in `text`.
+    /// Returns the workloads in `shared` that `text` names, as `NAME` or `NAMESPACE/NAME`. An instance number in `text` is ignored.
     package func workloads(matching text: String) -> [WorkloadName] {
         let name = MeshDNSNames.replacingUnderscores(InstanceName(text).workload)
         return shared.filter { $0.description == name || $0.name == name }.sorted()

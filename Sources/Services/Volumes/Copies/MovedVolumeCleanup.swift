@@ -44,9 +44,10 @@ package enum MovedVolumeCleanup {
         store.remove()
     }
 
-    /// Sets aside restored volumes that the service didn't end up using, unless another restore has replaced them meanwhile.
+    /// Sets aside (keeps under another name) the volumes that were restored here, but that the service didn't end up using. Skips
+    /// a volume that another restore has replaced meanwhile.
     ///
-    /// - Parameter restored: the lineage id of each restored volume.
+    /// - Parameter restored: the lineage (version history) id of each restored volume.
     package static func setAsideUnusedRestores(
         restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths
     ) throws {
@@ -102,8 +103,9 @@ package enum MovedVolumeCleanup {
         return isKnown && CopyRules.mayDelete(own, givenRemote: there)
     }
 
-    /// Queries the home host for its volumes' lineages. Returns nil if that host isn't listed, or runs an earlier release without
-    /// lineages. Throws if it doesn't respond, so that the job is retried.
+    /// Asks the group's home host for the lineages (version histories) of its volumes. Returns nil if that host isn't among the
+    /// domain's hosts, or runs an earlier release without lineages. Throws if that host doesn't respond, so that the cleanup job
+    /// is retried.
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String:
         VolumeLineage]?
     {

@@ -212,8 +212,8 @@ package struct EditWriter {
         return -1
     }
 
-    /// Preserves a file's current version. Prefers a hard link, which also captures the writes of a program that opened the file
-    /// after the review.
+    /// Preserves a file's current version in the directory `aside`. Prefers a hard link to a copy, because a link also captures
+    /// the writes of a program that opened the file after the edits were reviewed.
     private func setAside(_ path: String, _ place: FileLocation, _ state: FileState) throws {
         var target: String = FilePath.directory(of: aside)
         for name in aside.split(separator: "/").suffix(1) + path.split(separator: "/") {

@@ -48,7 +48,7 @@ package final class LargeChange: Hashable, @unchecked Sendable {
     }
 
     let summary: Summary?
-    /// Generates the individual mutations. Returns none if only the summary was read from a log.
+    /// Generates the individual mutations. Returns an empty array if this change was read from a log that held only its summary.
     let mutations: () -> [Mutation]
 
     /// The only key that the change affects, or nil if it may affect any key.
@@ -73,7 +73,8 @@ struct KeyLock {
     var keys: Set<ByteString>? = []
     var holdsReads = false
 
-    /// Adds a key to the lock. `stored` is the key in the form used in mutations, or nil to lock all keys.
+    /// Adds a key to the set of locked keys, or locks all keys if `stored` is nil. `stored` is encoded as in a mutation, together
+    /// with its database.
     mutating func addKey(_ stored: ByteString?) {
         guard let stored else {
             keys = nil
@@ -102,7 +103,8 @@ struct BackgroundWorkState {
     var isSnapshotRunning = false
     /// Whether the last command returned without doing anything, and must be run again in a background job.
     var isDeferred = false
-    /// Counts the batches of mutations that jobs commit; see `StateClient.seen`.
+    /// A counter of the batches of mutations that background jobs commit. A client's output is held back until the batch that it
+    /// reflects is committed; see `StateClient.seen`.
     var batch: UInt64 = 2
 
     /// The keys locked by the command that is running in a background job. `storeLock`, below, has the keys locked by the

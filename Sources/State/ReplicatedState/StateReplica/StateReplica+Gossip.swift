@@ -17,7 +17,8 @@ extension StateReplica {
         drainEffects(into: &effects)
     }
 
-    /// Contacts the peers that connected while the log was being read, now that the store is complete and has its epoch.
+    /// Starts gossip with the peers that connected while the log was being read from disk. The store is now fully loaded, and has
+    /// its epoch.
     mutating func addPeersConnectedDuringLoad(at now: Now) {
         for peer in early { passInputToGossip(.peerUp(peer), at: now) }
         early = []
@@ -28,7 +29,7 @@ extension StateReplica {
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [Effect]
     ) {
         guard isServing, let kind = message.first else { return }
-        // Drop the message, as if it were lost; important ones are sent again.
+        // If the disk is backlogged or writes are refused, drop the message as if it were lost. Important messages are sent again.
         guard !isDiskBacklogged, server.writeRefusal == nil else { return }
         switch kind {
         case MessageKind.gossip, MessageKind.farewell:
@@ -65,8 +66,8 @@ extension StateReplica {
         static let gossip: UInt8 = 1
         /// A published message: the channel's length (4 bytes, big-endian), the channel, and the payload.
         static let published: UInt8 = 2
-        /// A list of replicas that have shut down cleanly, each with the number of its last change. Kinds 3 to 5 belong to
-        /// `StrongReplica`.
+        /// A message that lists the replicas that have shut down cleanly, each with the number of its last change. The values 3
+        /// to 5 are skipped because `StrongReplica` uses them.
         static let farewell: UInt8 = 6
     }
 
@@ -157,7 +158,7 @@ extension StateReplica {
     }
 }
 
-/// The messages that clients published during a turn; the server's hook writes here while a command runs.
+/// The pub/sub messages that clients have published during one event loop turn. The server's hook adds them while a command runs.
 final class PublishedMessageQueue {
     var messages: [(channel: ByteString, message: ByteString)] = []
 

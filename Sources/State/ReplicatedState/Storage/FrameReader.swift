@@ -2,8 +2,8 @@ import Primitives
 
 /// Reads the frames of one file incrementally.
 ///
-/// To use it, perform `nextReadOperation`, pass the bytes to `appendReadBytes`, and call `next` until it needs more bytes. The reader buffers
-/// one read and any incomplete frame before it.
+/// To use the reader, perform `nextReadOperation`, pass the bytes to `appendReadBytes`, and call `nextFrame` until it returns
+/// `.needsMore`. The buffer holds the latest read, preceded by any incomplete frame from earlier reads.
 struct FrameReader {
     enum FrameReadResult: Equatable {
         case frame(StateFileFrame)
@@ -39,9 +39,9 @@ struct FrameReader {
         return .read(file: file, offset: start, count: max(0, min(wanted, end - start)))
     }
 
-    /// Adds the result of a read.
+    /// Appends the bytes of a completed read to the buffer, and removes the frames that were parsed since the last call.
     ///
-    /// - Returns: the raw bytes of the frames consumed since the last call, and their offset in the file.
+    /// - Returns: the raw bytes of the removed frames, and their offset in the file.
     mutating func appendReadBytes(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
         let taken = Array(buffer[..<used])
         let start = offset - used
@@ -77,9 +77,11 @@ struct FrameReader {
 struct LogTailScanner {
     enum ScanResult: Equatable {
         case needsMore
-        /// The log is corrupt: this later, valid frame proves that the missing record had been durable.
+        /// The log is corrupt. This valid frame, found after the invalid one, proves that the missing log record had been durably
+        /// written.
         case corrupt(StateFileFrame, offset: Int)
-        /// The tail is an interrupted write and can be discarded. `deadEnd` is the offset after the last valid frame found in the tail.
+        /// The end of the log is an interrupted write, and can be discarded. `deadEnd` is the offset after the last valid frame
+        /// within that discardable part.
         case torn(deadEnd: Int)
     }
 
@@ -144,8 +146,8 @@ struct LogTailScanner {
         return .torn(deadEnd: deadEnd)
     }
 
-    /// Returns whether `head` could start the missing record or a later one. This cheap test skips most old data in a recycled
-    /// segment without computing a checksum.
+    /// Returns whether the frame header `head` could start the missing log record or a later one. This cheap test skips most of
+    /// the old data in a reused log segment without computing a checksum.
     private func couldStartLaterRecord(_ head: StateFileFrame.DecodedFrameHeader) -> Bool {
         head.isPlausible && head.sequence >= missing
             && head.sequence - missing <= UInt64(end / StateFileFrame.headBytes)

@@ -3,8 +3,8 @@
 import Glibc
 import Primitives
 
-/// Index rows, sorted by key. In a leaf page, the values are parts of file nodes. In a group, which is the level above, the
-/// values are page hashes, keyed by each page's last key.
+/// A page of a snapshot's index: rows sorted by key. In a leaf page, each value is a part of an encoded file node. In a group (a
+/// page one level up), each value is the hash of a leaf page, and its key is that leaf page's last key.
 struct IndexPage: Equatable {
     struct Key: Hashable, Comparable {
         let node: UInt64

@@ -1,10 +1,11 @@
-// A snapshot's on-disk index: a Merkle tree of content-addressed pages, under groups and a root.
+// A snapshot's on-disk index: a Merkle tree of content-addressed pages. The root references groups, and each group references
+// leaf pages.
 //
 // Theory of operation
 //
-//   Rows are sorted by node, and page boundaries depend only on the rows. Equal content therefore yields equal pages,
-//   regardless of history, and a change touches one page, one group and the root. Pages are read on demand. The file
-//   `index` holds the root; release 0.2.0 stored a whole `SnapshotIndex` there.
+//   Rows are sorted by file node, and page boundaries depend only on the rows. Equal content therefore yields equal pages,
+//   regardless of history, and a change touches one leaf page, one group and the root. Pages are read on demand. The file `index`
+//   holds the root; release 0.2.0 stored a whole `SnapshotIndex` there.
 
 import AgentLogic
 import Glibc
@@ -69,7 +70,7 @@ final class PagedIndex {
         }
     }
 
-    /// Loads the page or group that `reference` points to.
+    /// Loads the leaf page or group (a page one level up) whose hash is the value of the row `reference`.
     func loadPage(_ reference: IndexPage.Row) throws -> IndexPage {
         if let page = cache[reference.value] { return page }
         guard let page = try? IndexPage(canonical: readPage(withHash: reference.value)),

@@ -1,10 +1,11 @@
-// The worker's side of a `ScanSession`.
+// The snapshot worker process's side of a `ScanSession`.
 //
 // Theory of operation
 //
-//   Each session arrives on the worker's standard input, a socket, as two descriptors: a stream, and the store's lock. The
-//   store thus stays locked while the worker uses it, even if the session's job is killed. Between sessions, the worker only
-//   collects file events. It exits when its socket is removed from the store, its agent exits, or it has been idle for a while.
+//   The worker's standard input is a socket. Each session arrives on it as two descriptors: a stream, and the snapshot store's
+//   lock. The store thus stays locked while the worker uses it, even if the job that started the session is killed. Between
+//   sessions, the worker only collects file events. The worker exits when its socket is removed from the store, its agent exits,
+//   or it has been idle for a while.
 
 import CLinuxShims
 import Glibc
@@ -14,11 +15,12 @@ import SystemIO
 
 struct ScanServer {
     enum Mode: String {
-        /// The worker exits after its first session.
+        /// The worker process exits after serving one scan session.
         case once
-        /// The worker stays alive between sessions if it is watching the volumes. Its standard output is the agent's pidfd.
+        /// The worker stays alive between scan sessions if it is watching the volumes for changes. The worker's standard output
+        /// descriptor is the agent's pidfd, through which it detects the agent's exit.
         case stay
-        /// Like `once`, but the worker only hashes the files, without copying them.
+        /// The worker exits after one scan session, as with `once`, and only hashes the files instead of copying them.
         case live
     }
 
@@ -71,7 +73,7 @@ struct ScanServer {
         return size == 1 && count == 2 ? descriptors : nil
     }
 
-    /// Collects file events until the next session arrives. Returns false if the worker should exit.
+    /// Collects file change events until the next scan session arrives. Returns false if the worker should exit instead.
     private func waitForNextSession(_ watch: DirectoryWatch?, _ inode: UInt64?) -> Bool {
         let end = MonotonicTime.millisecondsExcludingSuspend() + ScanServer.idleMilliseconds
         while MonotonicTime.millisecondsExcludingSuspend() < end, socketInode == inode {
@@ -123,7 +125,8 @@ struct ScanServer {
         return isSaved
     }
 
-    /// Serves an agent of release 0.2.0, which starts this release's worker as soon as it is installed, and expects an unpaged index.
+    /// Serves an agent that is still running release 0.2.0. As soon as the current release is installed, such an agent starts the
+    /// new worker program, but it still expects an unpaged index.
     static func serveLegacyAgent(_ directory: String, _ volumes: [String]) {
         mkdir(directory + "/pages", 0o700)
         let roots = volumes.map { SnapshotRoot(name: String($0.split(separator: "/").last ?? ""), path: $0) }

@@ -238,10 +238,10 @@ extension CRDTKeyEntry.Contents {
 }
 
 extension CRDTCellCollection {
-    /// Changes one cell.
+    /// Changes the cell `name` with `body`.
     ///
-    /// - Returns: The cell's new visible value, or `.some(nil)` if it has none; nil if that is unchanged, or the keyspace needs
-    ///   no mutations.
+    /// - Returns: nil if the cell's visible value is unchanged, or if the keyspace needs no mutations. Otherwise the new visible
+    ///   value, which is `.some(nil)` if the cell no longer has one.
     fileprivate mutating func modifyCellReportingChange<Shown: Equatable>(
         _ name: ByteString, _ change: OperationWithContext,
         _ shown: (CRDTCell<Value>, ReplicaTable) -> Shown?,

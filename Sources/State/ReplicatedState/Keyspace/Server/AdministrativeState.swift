@@ -1,6 +1,7 @@
 import Primitives
 
-/// The server's state for administrative commands. Ordinary commands don't access it while `isGuarded` is false.
+/// The server's state for administrative commands, such as ACL, SLOWLOG and MONITOR. Ordinary commands don't access this state
+/// while `StateServer.isGuarded` is false.
 final class AdministrativeState {
     // MARK: State loaded from the catalog
 
