@@ -3,8 +3,8 @@
 import Glibc
 
 package enum LinuxSecurityModule {
-    /// The name of the AppArmor profile in Deploy/apparmor/mesh-image. It allows everything, and prevents the host's profiles
-    /// from attaching by path.
+    /// The name of the AppArmor profile in Deploy/apparmor/mesh-image. This profile allows everything, and keeps the host's
+    /// profiles from attaching to a program by its path.
     package static let imageProfile: String = "mesh-image"
 
     /// An AppArmor label, such as `unbound (enforce)`.
@@ -31,9 +31,9 @@ package enum LinuxSecurityModule {
             AppArmorLabel.init)
     }
 
-    /// Switches to unconfined if this process has an AppArmor profile in unconfined mode. The profile of mesh is one; it only
-    /// grants user namespaces. Children would otherwise inherit the label, and confined daemons accept signals only from
-    /// unconfined processes.
+    /// Switches this process to the label `unconfined` if it has an AppArmor profile in unconfined mode. mesh's own profile is in
+    /// that mode, and only grants user namespaces. Without the switch, children would inherit the profile's label, and confined
+    /// daemons accept signals only from unconfined processes.
     package static func leaveUnconfinedProfile() {
         if appArmorLabel()?.mode == "unconfined" { _ = changeProfile(to: "unconfined") }
     }

@@ -37,7 +37,8 @@ enum LaunchAsUser {
         return (account, paths)
     }
 
-    /// Links the user's runtime directory to root's node, and authorizes the user to run this workload.
+    /// Creates a symlink from the user's runtime directory to the directory of root's node, and authorizes the user to run this
+    /// workload.
     private static func linkToSystemNode(
         _ system: MeshPaths, _ runtime: String, _ grant: WorkloadNameGrant
     ) throws(LaunchFailure) {
@@ -45,12 +46,13 @@ enum LaunchAsUser {
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
             throw LaunchFailure("cannot create the link \(node): \(errorText(errno))", fix: "")
         }
-        // Only the system's node serves other users.
+        // Skip the grant unless root's node is the system node in /run/mesh, because only that node serves other users.
         guard system.runtime == "/run/mesh" else { return }
         try IssuerConnection.register(grant, system)
     }
 
-    /// Creates the directory `top/user/UID`, owned by `account`, and lets the account traverse root's directories above it.
+    /// Creates the directory `top/user/UID`, owned by `account`. Also lets the account traverse `top` and `top/user`, which
+    /// belong to root.
     private static func createUserDirectory(
         _ account: UnixAccount, below top: String, _ variable: String
     ) throws(LaunchFailure) {

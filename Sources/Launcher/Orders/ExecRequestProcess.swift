@@ -7,18 +7,19 @@ import Glibc
 import SystemIO
 import Workloads
 
-/// The namespaces, environment and credentials of a workload's programs, which init retains for starting additional ones.
+/// The namespaces, environment and credentials of a workload's programs. The init process retains this context to start
+/// additional programs.
 struct ExecutionContext {
     /// Descriptors of the user and mount namespaces that the workload's first process started in.
     let user: Int32
     private let mounts: Int32
-    /// The namespaces of the program that runs as PID 1, while it is running.
+    /// If the program runs as PID 1, the namespaces that it uses. Set while that program is running.
     var namespace: ProgramPIDNamespace?
-    /// The image's mount tree if each run of the program is PID 1 of a new namespace; otherwise nil.
+    /// The mount tree of the program's image. Nil unless the program starts as PID 1 of a new namespace on each run.
     var tree: ProgramPIDNamespace.MountTree?
     let environment: WorkloadEnvironment
     let directory: SystemText?
-    /// Whether the workload keeps the IDs of the user who launched it, and so has no capabilities.
+    /// Whether the workload runs with the user and group IDs of the user who launched it. Such a workload has no capabilities.
     let isKept: Bool
     /// The workload's address in the mesh.
     let own: UInt32
@@ -40,7 +41,7 @@ struct ExecutionContext {
         rights = plan.image?.rights
     }
 
-    /// The context of a program with an image of its own.
+    /// Creates the context for a program that has its own image. The user namespace and mesh address come from `first`.
     init(_ part: ProgramWithImage, mounts: Int32, beside first: ExecutionContext) {
         user = first.user
         self.mounts = mounts
@@ -51,7 +52,7 @@ struct ExecutionContext {
         rights = part.image.rights
     }
 
-    /// Enters the workload's namespaces, with no more privileges than its first process had.
+    /// Enters the workload's user and mount namespaces. This process then has no more privileges than the workload's first process had.
     func enterNamespaces() throws(LaunchFailure) {
         for descriptor in [user, namespace?.mounts ?? mounts] {
             try checked(mesh_enter_namespace(descriptor, 0), "cannot enter the workload's namespaces")
@@ -118,7 +119,8 @@ struct ExecRequestProcess {
             groups: own.groups == nil ? nil : [user.groupID] + user.groups)
     }
 
-    /// Changes to the workload's initial directory, if that can still be reached, and from there to the requested one.
+    /// Changes to the workload's initial working directory, if that can still be reached. Then changes to the request's
+    /// directory, if the request has one.
     private func enterDirectory() throws(LaunchFailure) {
         if let directory = context.directory { _ = chdir(directory.cString) }
         guard let directory = order.directory.map({ SystemText($0) }), chdir(directory.cString) < 0 else {

@@ -82,7 +82,8 @@ struct AttachedUpSession {
     }
 
     private func followLogs() throws -> pid_t {
-        // Pass a duration instead of a time to a remote machine, whose clock may differ. The extra second allows for the login.
+        // For a remote machine, pass `--since` a duration instead of a time, because that machine's clock may differ. The extra
+        // second allows for the SSH login.
         let since: String =
             try SSHHost.fromEnvironment() == nil
             ? startTime.rfc3339 : "\((MonotonicTime.millisecondsExcludingSuspend() - begin) / 1_000 + 1)s"
@@ -95,8 +96,8 @@ struct AttachedUpSession {
             [try ProgramSearch.requireMeshProgram(), "logs", "--follow", "--since", since] + form
                 + request.directories.arguments
                 + shown.map(\.description),
-            // Redirect standard input, because with the terminal as its input ssh would forward Ctrl-C to the remote machine
-            // instead of this process.
+            // Redirect standard input to /dev/null. If ssh read from the terminal, Ctrl-C would go to the remote machine instead
+            // of to this process.
             descriptors: [.null(STDIN_FILENO)])
         logs.unblocksSignals = true
         guard let process = logs.spawn() else {

@@ -14,8 +14,8 @@ struct RemoteProgram {
     private let terminal: UserTerminal?
     private let signals: Int32
     private var hasInput: Bool
-    /// Standard input that is offered to the program, and consumed only if the program reads it. Nil if nothing is offered, or
-    /// once the program has read.
+    /// This process's standard input, which is offered to the remote program but consumed only if that program reads it. Nil if
+    /// no input is offered, or once the program has read the input.
     private var offer: PeekedStandardInput?
     private var credit = RemoteExecFrameType.window
 
@@ -71,8 +71,8 @@ struct RemoteProgram {
                     return status
                 }
             }
-            // Ignore send errors here. The next read detects a broken link, but first returns the program's exit status if that
-            // has arrived.
+            // Ignore send errors here, because the next read detects a broken connection. If the program's exit status has
+            // already arrived, that read returns the status first.
             if polled[1].isReady { forwardSignals() }
             if polled[2].isReady { forwardInput() }
         }

@@ -2,22 +2,21 @@
 //
 // Theory of operation
 //
-//   Each instance of a workload is a slot. A slot that isn't assigned to a live host is open, and one host
-//   coordinates its placement: initially the host on which it was applied, later the first live host in the
-//   workload's ranking. The coordinator reserves the least loaded host. It publishes the reservation in its
-//   status, ahead of the order, so that other hosts count that capacity as used and make no reservation:
+//   Each instance of a workload is a slot. A slot that isn't assigned to a live host is open, and one host coordinates its
+//   placement. The coordinator is initially the host on which the workload was applied, and later the first live host in the
+//   workload's ranking. The coordinator reserves the least loaded host, and publishes the reservation in its own host status,
+//   ahead of the deployment order. Other hosts therefore count that capacity as used, and make no reservation:
 //
 //     open ── reservation ──► the reserved host has capacity, assigns itself the slot and starts it
 //       ▲          │ refusal or timeout: the next host is tried
 //       └──────────┴───── the assigned host falls silent or gives the slot up
 //
-//   Starting an instance thus takes one round of updates. Only the reserved host decides whether to accept.
-//   If hosts disagree, because of updates in flight or a partition, a slot may run twice. The assignment with
-//   the lower epoch, which ran first, then wins, and the others stop once it is ready. So a partition never
-//   stops an instance that was running before it.
+//   Starting an instance thus takes one round of updates. Only the reserved host decides whether to accept. If hosts disagree,
+//   because of updates in flight or a partition, a slot may run twice. The assignment with the lower epoch, which ran first, then
+//   wins. The other instances stop once the winner is ready. So a partition never stops an instance that was already running.
 //
-//   Liveness depends only on heartbeats and the local clock. Missing information stops nothing: a spec is
-//   removed only explicitly, never by being absent.
+//   Liveness depends only on heartbeats and the local clock. Missing information stops nothing: a spec is removed only
+//   explicitly, never by being absent.
 //
 //   A standalone host is a domain of one, and runs every slot itself.
 //
@@ -48,8 +47,8 @@ package struct HostPlacer: Sendable {
         package var volumeWriters: Set<WorkloadName> = []
         /// Workloads whose current deployment order asks for a restart on the same host.
         package var restartsInPlace: Set<WorkloadName> = []
-        /// Workloads that mount a local project directory. Their first instance prefers this host, where
-        /// edits are visible immediately.
+        /// Workloads that mount a local project directory. The first instance of each such workload prefers this host, because
+        /// edits to the directory are visible here immediately.
         package var withLiveFiles: Set<WorkloadName> = []
         package var setbacks: [OrderProblemReport] = []
         /// Workloads that are protected by a lease against running twice.
@@ -76,7 +75,7 @@ package struct HostPlacer: Sendable {
         package var standing: InstancePhase
         /// Whether the instance is ready but its version has not yet proved stable.
         package var isOnTrial = false
-        /// The instance's flags, or nil for the defaults of its `standing`.
+        /// The instance's flags. Nil means the default flags for the instance's phase (`standing`).
         package var signs: InstanceFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: InstancePhase) {
@@ -118,7 +117,7 @@ package struct HostPlacer: Sendable {
     var disruptionPendingSince: [Slot: MonotonicTime] = [:]
     /// Workloads that failed here, and when their backoff expires.
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
-    /// For each slot with volumes, the last version that failed here and moved to another host.
+    /// For each slot with volumes, the last spec version that failed on this host and was then given up to another host.
     var abandonedVersions: [Slot: UInt64] = [:]
     /// The epoch of each slot assignment that this host had before it restarted.
     var previousEpochs: [Slot: UInt64] = [:]
@@ -174,13 +173,14 @@ package struct HostPlacer: Sendable {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
-    /// Handles a heartbeat. Any `beat` that differs from the previous one counts as new.
+    /// Handles a heartbeat from `host`. The heartbeat counts as new if `beat` differs in any way from the previous value.
     ///
     /// - Parameters:
-    ///   - run: the start time (`begun`) in the status that the heartbeat belongs to; nil from earlier releases.
+    ///   - run: the sender's start time (`begun`), from the host status that the heartbeat belongs to. Nil if the sender runs an
+    ///     earlier release.
     ///   - usages: the resource usage of the sender's autoscaled instances.
-    ///   - requests: the sender's requests for heartbeats; nil from earlier releases.
-    /// - Returns: whether the host was considered dead or had sent no heartbeat before.
+    ///   - requests: the heartbeats that the sender requests from other hosts. Nil if the sender runs an earlier release.
+    /// - Returns: whether the sender was considered dead or had sent no heartbeat before.
     @discardableResult
     package mutating func handleHeartbeat(
         _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
@@ -284,7 +284,7 @@ package struct HostPlacer: Sendable {
     /// Whether other hosts are known, but no heartbeat has arrived from any of them.
     package var hasReceivedNoHeartbeats: Bool { knowledge.hasReceivedNoHeartbeats }
 
-    /// The hosts whose instances aren't replaced yet, because many hosts fell silent at once.
+    /// The silent hosts whose instances aren't replaced yet. Their failover is deferred because many hosts fell silent at once.
     package var hostsWithDeferredFailover: [String] { knowledge.held.keys.sorted() }
 
     /// When the set of live hosts last changed.
@@ -361,7 +361,8 @@ package struct HostPlacer: Sendable {
 extension Limits {
     /// The time allowed for sessions and host statuses to be reestablished after a boot or a suspend.
     static let catchUpDuration = MonotonicTime.Duration.seconds(5)
-    /// The gap after which the scheduler assumes that this host was suspended, rather than that the others were silent.
+    /// If the scheduler hasn't run for longer than this, it assumes that this host was suspended, rather than that the other
+    /// hosts were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// How long a host has to accept a reservation before it is skipped. The next host gets twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)

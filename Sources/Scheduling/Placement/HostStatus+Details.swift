@@ -1,5 +1,6 @@
-// The details of a host status. Most are for display, and for `mesh` to locate data. Other hosts use the resource pressure, the
-// keys and the volume copies. For example, no host starts with an empty volume while a copy of it exists.
+// The details of a host status. Most details are for display, and for `mesh` to locate data. Other hosts use the details about
+// resource pressure, keys and volume copies. For example, no host starts a workload with an empty volume while a copy of that
+// volume exists.
 
 import Identity
 import Primitives
@@ -9,9 +10,10 @@ extension HostStatus {
     package struct Details: Hashable, Sendable {
         /// When each named volume was last in use on the host, in seconds since 1970. For a volume in use, when that use began.
         package var volumeTimes: [String: UInt64] = [:]
-        /// The workload names that an operator key on the host may deploy, as `IdentityPattern` strings.
+        /// The patterns of the workload names that the host's operator key may deploy. Each element is the text of an
+        /// `IdentityPattern`.
         package var operates: [String] = []
-        /// The workloads that the host manages locally, outside the domain's scheduling.
+        /// The workloads that the host manages on its own. The domain's scheduler doesn't place these workloads.
         package var own: Set<WorkloadName> = []
         /// The workloads whose images the host has. Empty on hosts of earlier releases.
         package var imagesOf: Set<WorkloadName> = []
@@ -38,15 +40,15 @@ extension HostStatus {
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
         package var ports: [GatewayPortStatus]?
-        /// The workloads that this host reserves across a reboot, because their own files appear to hold data. The list is set
-        /// while the host shuts down and just after it boots. Other hosts don't take these workloads over for
-        /// `Limits.rebootDuration`.
+        /// The workloads that this host reserves across a reboot, because the workloads' own files appear to hold data. The list
+        /// is set while the host shuts down and just after it boots. Other hosts wait for `Limits.rebootDuration` before taking
+        /// these workloads over.
         package var returning: Set<WorkloadName> = []
         /// The host's feature level, which tells other hosts what behaviour they may rely on. 0 up to release 0.3.0.
         package var generation: UInt64 = 0
 
-        /// The feature level from which a host counts majorities among the invited hosts, reports whether a program reads its
-        /// standard input, and supports project groups.
+        /// From this feature level (`generation`) on, a host does three things: it counts majorities among the invited hosts,
+        /// reports whether a program reads its standard input, and supports project groups.
         package static let projectsGeneration: UInt64 = 1
         /// The lowest feature level at which a host runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2
@@ -71,7 +73,8 @@ extension HostStatus {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }
 
-        /// Returns the record of a volume stored on the host, or nil if no deployment order has created one.
+        /// Returns the record of a volume that the host stores itself, not as a copy. Returns nil if no deployment order has
+        /// created such a record.
         package func volumeRecord(of volume: String) -> VolumeRecord? {
             volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
         }
@@ -95,7 +98,7 @@ extension HostStatus {
             static let ports: UInt64 = 142
         }
 
-        /// The CBOR keys of the details. Hosts that don't know a key ignore it.
+        /// The CBOR map keys under which these details are encoded. A host ignores any key that it doesn't know.
         static let keys: Set<UInt64> = [
             FieldKey.volumeTimes, FieldKey.operates, FieldKey.own, FieldKey.volumeRecords, FieldKey.pressure,
             FieldKey.ports, FieldKey.leases,

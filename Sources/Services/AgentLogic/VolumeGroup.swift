@@ -98,7 +98,8 @@ package struct VolumeGroup {
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
     }
 
-    /// Returns the reason that `host` reports for being unable to start a member, or nil if it reports none.
+    /// Returns the reason why `host` can't start one of the group's services, as reported in that host's status. Returns nil if
+    /// the host reports no reason.
     package func startFailureReason(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
             ?? host.details.volumeCopies(containing: volumes).map(\.trouble).first { !$0.isEmpty }
@@ -109,8 +110,9 @@ package struct VolumeGroup {
             \.value)
     }
 
-    /// Returns the hosts that could store a copy, best first: those that have one, then those with the fewest instances. With
-    /// takeover, hosts that can start the group come before those that can't.
+    /// Returns the hosts that could store a copy of the group's volumes, best first. Hosts that already have a copy come first,
+    /// then hosts with the fewest instances. With takeover (automatic failover), hosts that can start the group come before hosts
+    /// that can't.
     package func copyCandidateHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let volumes = volumes
         func hasCopy(_ hostStatus: HostStatus) -> Bool {

@@ -23,10 +23,12 @@ package struct ImageSource {
     /// The other hosts of the domain to fetch from instead of `reference`, if set.
     package var domain: PeerImageFetcher?
 
-    /// Whether the image is requested by a deployment order instead of by a user.
+    /// Whether the image is fetched because a deployment order needs it, rather than because a user asked for it.
     var isOrdered = false
 
-    /// - Parameter index: the digest of the version to fetch, regardless of where the tag points now.
+    /// Creates a source for an image in a registry.
+    ///
+    /// - Parameter index: the digest of the image version to fetch, regardless of where the tag points now.
     package init(of name: ImageName, index: String? = nil) {
         reference =
             "docker://" + (index.map { "\(name.registry)/\(name.repository)@\($0)" } ?? name.reference)
@@ -61,7 +63,8 @@ package struct ImageSource {
         let images: [JSON] = document["manifests"].list.filter { $0["platform"]["os"].text == "linux" }
         let own: [String] = images.filter { $0["platform"]["architecture"].text == ImageArchitecture.own }
             .compactMap { $0["digest"].text }
-        // If the architecture has several variants, reference the index and let skopeo choose.
+        // If the image has several variants for this host's CPU architecture, refer to the multi-platform index, and let skopeo
+        // choose the variant.
         reference =
             ImageSource(of: name, index: own.count == 1 && ImageName.isDigest(own[0]) ? own[0] : index)
             .reference

@@ -122,7 +122,7 @@ final class HTTPProcessController: HTTPChannelDelegate {
             let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
             failure = problem
             guard ports != nil else { throw HTTPProcessFrame.MalformedFrameError() }
-            // Exit, so that the launcher replaces this sidecar with the installed release.
+            // Exit, so that the launcher starts a new sidecar from the installed release, which the HTTP process already runs.
             driver.logErrorAndFailStartup(problem)
             exit(1)
         case .failed(let reason): failure = reason
@@ -150,9 +150,10 @@ final class HTTPProcessController: HTTPChannelDelegate {
 
     // MARK: Synchronizing with the HTTP process
 
-    /// Calls `completion` once the HTTP process has handled all earlier frames and reported its counters. The argument is the
-    /// number of the program's bytes that the process still holds. It is 0 unless `measuresBacklog` is set, and nil if the
-    /// process doesn't respond in time.
+    /// Calls `completion` once the HTTP process has handled all earlier frames and reported its counters.
+    ///
+    /// `completion` receives the backlog: the number of the program's bytes that the HTTP process still holds. The backlog is 0
+    /// unless `measuresBacklog` is set, and nil if the HTTP process doesn't respond in time.
     func synchronizeWithProcess(measuresBacklog: Bool = false, _ completion: @escaping (Int?) -> Void) {
         guard processID != nil else { return completion(0) }
         let position: Int = syncsSent

@@ -6,7 +6,8 @@ import Primitives
 import Workloads
 
 package enum DecisionPreview {
-    /// A dummy trust domain ID for previews without a policy. The policy version derived from it is only compared with itself.
+    /// A dummy trust domain ID for previews without a policy. Any ID works, because the policy version derived from this ID is
+    /// only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
     /// The inputs of a sidecar's decisions, as it reports them.
@@ -43,7 +44,7 @@ package enum DecisionPreview {
             }
             if let policy {
                 var inForce = PolicyInForce(policy, at: now)
-                // Assume that the policy is fresh. The arrival of beacons is checked at the running sidecars, not in this preview.
+                // Assume that the policy is fresh. The running sidecars check that freshness beacons arrive; this preview doesn't.
                 inForce.freshUntil = now.monotonic + .seconds(1)
                 authorizer.setPolicy(inForce)
             }

@@ -1,5 +1,5 @@
-// A digest of a subscriber's channels in its announcement. Publishers can skip subscribers that share no channel with
-// them, and no name can be read from it.
+// A subscriber's announcement carries a digest of its pub/sub channels. The digest reveals no channel names, and lets a publisher
+// skip subscribers with which it shares no channel.
 
 import Identity
 import Primitives

@@ -82,8 +82,8 @@ package struct CipherState {
         SecretMemory.wipe(&sealed)
     }
 
-    /// Returns the state of the same direction for another cipher, with a separately derived key. `hash` binds that key to the
-    /// handshake.
+    /// Returns a state for the same direction of traffic that uses the cipher `other`, with a separately derived key. `hash`
+    /// binds the derived key to the handshake.
     func switchingCipher(to other: NoiseCipher, hash: [UInt8]) -> CipherState {
         let label = Array("mesh/1 records \(other.rawValue)".utf8) + hash
         return CipherState(key: cipher?.derivedKey(label), cipher: other)

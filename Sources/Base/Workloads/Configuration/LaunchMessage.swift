@@ -11,19 +11,22 @@ import Primitives
 
 /// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
 package enum LaunchProtocolLevel {
-    /// The level that adds `LauncherMessage.kept` and `.dials`, and the sidecar's corresponding messages.
+    /// The protocol level that adds saved descriptors (`LauncherMessage.kept`), held connection attempts (`.dials`), and the
+    /// sidecar's corresponding messages.
     package static let keeping: UInt64 = 1
     /// The level that adds `LauncherMessage.leave` and `.port`, and the sidecar's corresponding messages.
     package static let leaving: UInt64 = 2
-    /// The level that adds `LauncherMessage.packets`, and the sidecar's reply to it.
+    /// The protocol level that lets the sidecar pass or drop held packets: `LauncherMessage.packets`, and the sidecar's reply to
+    /// that message.
     package static let judging: UInt64 = 3
-    /// The level that adds `SidecarMessage.handsOver`.
+    /// The protocol level that adds `SidecarMessage.handsOver`, with which a gateway sidecar asks the launcher to start its successor.
     package static let handingOver: UInt64 = 4
     /// The level that adds `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
     package static let draining: UInt64 = 5
     /// The level that adds `SidecarMessage.startHTTP`, including for gateways.
     package static let balancing: UInt64 = 6
-    /// The level from which the workload's network has routes for `SubstituteClientAddresses.baseV6`.
+    /// From this protocol level on, the workload's network has routes for the substitute IPv6 client addresses
+    /// (`SubstituteClientAddresses.baseV6`).
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
@@ -52,15 +55,16 @@ package enum LauncherMessage: Hashable, Sendable {
     /// Carries a descriptor that reports the workload's connection attempts and datagrams that found no listener. The kernel
     /// holds these packets in the sidecar's network namespace (M) until the sidecar releases them.
     case dials
-    /// Carries a descriptor that reports pings, multicast, and connections to the workload's own address that found no listener.
-    /// The kernel holds these packets in the workload's network namespace (W) until the sidecar passes or drops them.
+    /// Carries a descriptor that reports held packets: pings, multicast, and connections to the workload's own address that found
+    /// no listener. The kernel holds these packets in the workload's network namespace (W) until the sidecar passes or drops
+    /// them.
     case packets
-    /// The program is about to get its stop signal. The sidecar must notify the workloads that call this instance, and reply with
-    /// `left`.
+    /// The program is about to get its stop signal. The sidecar must notify this instance's callers, and then reply with
+    /// `SidecarMessage.left`.
     case leave
     /// The reply to `openPort`: either a `failure` of 0 with the socket attached, or an errno.
     case port(PortPublication, failure: Int32)
-    /// Tells the sidecar to discard the bytes that it hasn't delivered since `finish`, and exit.
+    /// Tells the sidecar to discard the program's bytes that are still undelivered after the `finish` message, and then to exit.
     case stopDraining
     /// The instance's directory was removed and created again, so the sidecar must recreate its files and sockets there.
     case rewriteFiles
@@ -103,7 +107,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case keep(String)
     /// The descriptor saved under this name is no longer needed.
     case release(String)
-    /// Releases the held connection or datagram with this number (see `LauncherMessage.dials`).
+    /// Releases the connection attempt or datagram with this number, which the kernel has been holding (see `LauncherMessage.dials`).
     case goOn(UInt32)
     /// Passes or drops a packet that is held in the workload's network namespace (W).
     case verdict(UInt32, passes: Bool)
@@ -118,8 +122,8 @@ package enum SidecarMessage: Hashable, Sendable {
     /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects. The launcher should
     /// start the next sidecar now, alongside this one.
     case handsOver
-    /// After `finish`, the sidecar still has this many bytes to deliver, but holds nothing that a new launch would need. Sent
-    /// every second.
+    /// Sent every second after `LauncherMessage.finish`. The sidecar still has this many bytes to deliver, but holds nothing that
+    /// a new launch of the workload would need.
     case draining(bytes: UInt64)
     /// Some of the program's last bytes weren't delivered. The launcher prints the text.
     case undelivered(String)
@@ -211,8 +215,8 @@ package enum StateProcessInterface {
     package static let channelDescriptor: Int32 = 3
     package static let directoryDescriptor: Int32 = 4
     package static let lockDescriptor: Int32 = 5
-    /// An empty frame that the launcher writes to the channel as an acknowledgement. Launchers of earlier releases close the
-    /// channel without it.
+    /// An empty frame that the launcher writes to the channel, to acknowledge the request to start this process. Launchers of
+    /// earlier releases close the channel without writing this frame.
     package static let receipt: [UInt8] = [0, 0, 0, 0]
 }
 

@@ -2,19 +2,21 @@
 //
 // Theory of operation
 //
-//   An identity's address is the range's first workload address (`VirtualAddressRange`) plus a keyed hash modulo 65,024, or the next free
-//   address if that one is taken. So it is nearly always the same in every sidecar and every run, though nothing depends on that.
-//   Its local half is the address with the same offset in the range's upper /16, which is the source of deliveries to services
-//   that listen only on 127.0.0.1. Within a run, no address is reassigned to a second identity; the table is stored on disk, so
-//   that a replacement sidecar continues with it.
+//   An identity's address is the range's first workload address (`VirtualAddressRange`) plus a keyed hash modulo 65,024. If that
+//   address is taken, the identity gets the next free address. So an identity nearly always has the same address in every sidecar
+//   and every run, though nothing depends on that. Within a run, no address is reassigned to a second identity. The table is
+//   stored on disk, so that a replacement sidecar continues with it.
+//
+//   Each address has a counterpart with the same offset in the range's upper /16, the local half. The counterpart is the source
+//   address of deliveries to services that listen only on 127.0.0.1.
 //
 //   The instances of one version (`web.v--2.mesh`) have their own address, assigned in the same way. So do the other instances of
-//   the sidecar's own workload, because traffic to its own address never leaves the program's network.
+//   the sidecar's own workload, because traffic to the workload's own address never leaves the program's network.
 //
-//   A single instance's address is the hash of its tag, without probing for a free address. Its sidecar sends the tag again to a
-//   replacement sidecar, so these entries aren't stored on disk.
+//   A single instance's address is the hash of its `InstanceAddressTag`, without probing for a free address. These entries aren't
+//   stored on disk, because that instance's sidecar sends the tag again to a replacement sidecar.
 //
-//   On the veth datapath each entry also has an IPv6 address: 40 bits of the domain's id form a unique local /48 (RFC 4193), the
+//   On the veth datapath each entry also has an IPv6 address. 40 bits of the domain's id form a unique local /48 (RFC 4193), the
 //   address ends with the same 16-bit offset, and the upper /49 is the local half.
 
 import Identity
@@ -27,7 +29,8 @@ package struct VirtualAddressTable: Sendable {
     /// The offset from an address in the range's lower /16 to its counterpart in the upper /16.
     static let localOffset: UInt32 = 0x0001_0000
 
-    /// The dummy workload name under which the table stores the address for the other instances of this sidecar's own workload.
+    /// A dummy workload name. The table's entry under this name holds the address at which this sidecar's workload reaches its
+    /// own other instances.
     private static let siblings = try! WorkloadName(namespace: "mesh", name: "own-instances")
 
     package let domain: TrustDomainID
@@ -43,7 +46,8 @@ package struct VirtualAddressTable: Sendable {
     private var versionAt: [UInt32: VersionPrefix] = [:]
 
     private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceAddressTag)] = [:]
-    /// The address of each workload's instances, and the order in which they were first seen.
+    /// For each workload, its instances by tag. Each value holds the instance's address, and its position in the sequence in
+    /// which the instances were first seen.
     private var instancesOf: [WorkloadName: [InstanceAddressTag: (address: UInt32, order: Int)]] = [:]
     /// The maximum number of entries for one workload's instances, so that no peer can fill the table.
     private static let instancesMaximum = 2_048
@@ -61,8 +65,8 @@ package struct VirtualAddressTable: Sendable {
         _ = assignAddress(to: own)
     }
 
-    /// Returns the address that `workload` or its instance gets if there is no collision. A sidecar's own workload always gets
-    /// this address.
+    /// Returns the hash-derived address that `workload`, or its `instance`, gets unless another entry has taken that address. A
+    /// sidecar's own workload always gets its hash-derived address.
     package static func preferredAddress(
         _ workload: WorkloadName, instance: InstanceAddressTag? = nil, domain: TrustDomainID,
         in range: VirtualAddressRange = .original

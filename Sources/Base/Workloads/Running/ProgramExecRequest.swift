@@ -20,9 +20,9 @@ package struct ProgramExecRequest: Hashable, Sendable {
     package var hasTerminal = false
     /// A probe to run instead of a program. `words` then only names the process.
     package var probe: ServiceProbe?
-    /// The name of the workload's program whose files and user are used; nil for the first program.
+    /// Selects the workload's program whose files and user the new process uses, by name. Nil selects the workload's first program.
     package var program: String?
-    /// The name of the workload's configured program that this request runs; nil for an additional program.
+    /// If this request runs a program from the workload's config, that program's name. Nil if the request runs an additional program.
     package var run: String?
     /// The signal that the program gets instead of SIGTERM.
     package var stopSignal: Int32?
@@ -41,8 +41,8 @@ package enum ProgramControlMessage: Hashable, Sendable {
     case begin
     /// Sends a signal to the program, or with `toGroup` to its whole process group, as a terminal does.
     case signal(Int32, toGroup: Bool)
-    /// Attaches to the current run of the named program instead of starting one, to signal it and learn of its exit. The program
-    /// doesn't stop when the connection closes.
+    /// Attaches to the named program's current run instead of starting a new one. The requester can then signal the program and
+    /// learn of its exit. The program doesn't stop when the connection closes.
     case follow(String)
 }
 
@@ -73,7 +73,7 @@ extension ProgramExecRequest {
         static let run: UInt64 = 64
         static let stopSignal: UInt64 = 66
         static let transfer: UInt64 = 68
-        /// These keys are odd (critical), so that earlier releases reject a request that uses them.
+        /// The next two keys are odd numbers, which marks them as critical. Earlier releases therefore reject a request that uses them.
         static let user: UInt64 = 67
         static let isDetached: UInt64 = 69
     }

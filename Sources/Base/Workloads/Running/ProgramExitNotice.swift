@@ -1,9 +1,9 @@
 import Primitives
 
-/// Notifies a runner that a launch's program has exited, while the launch keeps running to deliver the program's last bytes.
+/// Notifies the runner that an instance's program has exited, although the launch keeps running to deliver the program's last bytes.
 ///
-/// The notice is sent through a FIFO in the instance's managed directory. A launcher opens it before it changes its user, and a
-/// runner that starts later can open it too.
+/// The notice is sent through a FIFO in the instance's managed directory. The launcher opens the FIFO before switching users. A
+/// runner that starts later can open the FIFO too.
 package struct ProgramExitNotice: Hashable, Sendable {
     /// The environment variable that gives the launcher the FIFO's path.
     package static let variableName = "MESH_EXIT_NOTICE"

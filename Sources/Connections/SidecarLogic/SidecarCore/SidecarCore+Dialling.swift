@@ -28,8 +28,8 @@ extension SidecarCore {
         resubscribeToAllTopics()
     }
 
-    /// Subscribes to all topics again. The node then resends all announcements, so that those skipped earlier
-    /// are reevaluated.
+    /// Subscribes to all discovery topics again. The node then resends every instance announcement, so that this sidecar
+    /// reevaluates the announcements that it skipped earlier.
     mutating func resubscribeToAllTopics() {
         guard isNodeConnected else { return }
         for name in callees.keys.sorted() {
@@ -177,7 +177,8 @@ extension SidecarCore {
         callees[name]?.providers[id]?.certificate = provider.certificate
         callees[name]?.providers[id]?.expiry = provider.expiry
         callees[name]?.providers[id]?.issuer = provider.issuer
-        // Cancel the redial backoff if the instance has a new sidecar, because the earlier failures were its predecessor's.
+        // Cancel the redial backoff if the instance has a new sidecar, because the failed dials went to the instance's previous
+        // sidecar.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { handleInstanceAddressChange(id, name) }
         assignPeerInstanceAddress(tag: provider.announcement.tag, workload: name)

@@ -47,7 +47,7 @@ extension SidecarCore {
         return .reverse(address, name: question.name, type: question.type, scopes: scopes)
     }
 
-    /// Whether the host's search list applies to the name of a `lookUp` effect.
+    /// Whether the host's DNS search list applies when a `lookUp` effect resolves the name `host`.
     package func usesSearchList(for host: String) -> Bool {
         // Apply the search list to the targets of `names` entries too. The workload's resolver never sees those targets.
         egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
@@ -64,7 +64,8 @@ extension SidecarCore {
         if isEgressAllowed {
             for range in grants { allowEgress(range, until: egress.grants[range]?.until) }
         }
-        // Record a refusal for a single-label name that doesn't exist and isn't in `egress`. The program may have meant a workload.
+        // If a name without dots doesn't exist and isn't listed in `egress`, record a refusal. The program may have meant the
+        // name of a workload.
         if result == .noSuchName, !host.contains("."), !egress.isHostListed(host) {
             recordRefusedExternalName(NameServiceQuery(kind: .a, name: host))
         }
@@ -115,8 +116,8 @@ extension SidecarCore {
 
     // MARK: Permissions
 
-    /// Blocks new egress flows while they can't be recorded, and unblocks them afterwards. Open flows
-    /// continue.
+    /// Blocks new egress flows while flow records can't be written for them, and allows new flows again afterwards. Flows that
+    /// are already open continue.
     mutating func applyRecordBackpressureToEgress() {
         for range in egress.grants.keys.sorted() {
             allowEgress(range, until: isEgressAllowed ? egress.grants[range]?.until : now.monotonic)

@@ -2,13 +2,13 @@
 //
 // Theory of operation
 //
-//   The instance marks each port in VERDICTS as both down and starting, which means "back shortly". Earlier
-//   releases read that as down. It stays announced, so that new callers get the same verdicts, and still
-//   accepts flows that arrive.
+//   In its VERDICTS frames, the old instance marks each port as both down and starting, which means "back shortly". Earlier
+//   releases read that mark as down. The old instance stays announced, so that new callers get the same verdicts. The old
+//   instance also still accepts flows that arrive.
 //
-//   Callers route new flows to other instances. If none has the port open, the listener stays open and flows
-//   wait until an instance opens the port, or for `flowWait` after the old instance exits. Flows to a single
-//   instance or to the local host wait for their replacement in the same way.
+//   Callers route new flows to other instances. If no other instance has the port open, the caller's listener stays open and new
+//   flows wait. The wait ends when an instance opens the port, or `flowWait` after the old instance exits. Flows addressed to a
+//   single instance or to the local host wait for the replacement instance in the same way.
 
 import Identity
 import Primitives
@@ -26,8 +26,8 @@ extension SidecarCore {
     /// The sessions whose peers call this workload.
     package var callerLinks: [LinkID] { links.filter { $0.value.interest != nil }.keys.sorted() }
 
-    /// Returns whether an inbound connection is so recent that the program may not have accepted or answered it yet. An open
-    /// connection to an HTTP port qualifies at any age, because its caller closes it after the last response.
+    /// Returns whether any inbound connection is so recent that the program may not have accepted or answered it yet. An open
+    /// connection to an HTTP port counts as recent at any age, because the caller closes that connection after the last response.
     package func hasRecentConnection(at now: MonotonicTime) -> Bool {
         flows.values.contains {
             SidecarCore.isCallerConnection($0)
@@ -76,7 +76,7 @@ extension SidecarCore {
         return awaited
     }
 
-    /// Whether the flow's port waits for the replacement of an instance.
+    /// Whether the flow's destination port is waiting for a callee instance to be replaced.
     func isPortBeingReplaced(_ flow: Flow, of callee: Callee) -> Bool {
         guard let subset = flow.route.subset, !subset.isVersion else {
             return callee.awaited.contains(flow.port)
@@ -89,7 +89,8 @@ extension SidecarCore {
         switch availability {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
-        // With port discovery, an instance doesn't list a port until its program opens it.
+        // Keep waiting if no instance lists the port. With port discovery, an instance doesn't list a port until its program
+        // opens that port.
         case .denied?:
             !mergedPortVerdicts(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
         }
@@ -107,7 +108,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// The age below which an inbound connection counts as new. An instance that is being replaced waits for new connections
-    /// before it stops, for at most `leavingDuration`.
+    /// The age below which an inbound connection counts as recent. An instance that is being replaced delays its stop while it
+    /// has recent connections, for at most `leavingDuration`.
     static let youngFlowDuration = MonotonicTime.Duration.milliseconds(500)
 }

@@ -29,7 +29,8 @@ extension SidecarCore {
         effects.append(.openPortProxy(rules))
     }
 
-    /// Handles a client of a published port that forwards to a callee, as an ordinary outbound flow.
+    /// Handles an outside client on a published port that forwards to a callee. The client's connection is routed as an ordinary
+    /// outbound flow.
     mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: PortPublication) {
         let decision = portProxyRules.clientAdmissionDecision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }

@@ -2,11 +2,13 @@
 //
 // Theory of operation
 //
-//   The node stores the signed policy in policy/current, with any concurrent policies beside it. The issuer rereads
-//   them whenever they change, and trusts them only for their signatures, as a sidecar does. A revocation in any of
-//   them applies. The highest head ever seen is saved in issuer/policy.head before the first certificate carries it.
-//   If the policy file is lost or rolled back, certificates therefore still name the newer head, and new sidecars
-//   block all traffic until they obtain that policy from a peer or a node.
+//   The node stores the signed policy in policy/current, with any concurrent policies beside it. The issuer rereads these files
+//   whenever they change. Like a sidecar, the issuer trusts a policy only for its signature. A revocation in any of these
+//   policies applies.
+//
+//   The highest head ever seen is saved in issuer/policy.head before any certificate carries that head. So if the policy file is
+//   lost or rolled back, certificates still name the newer head. New sidecars then block all traffic until they obtain the newer
+//   policy from a peer or a node.
 
 import Glibc
 import Identity

@@ -19,8 +19,8 @@ struct HostCertificateSigner {
         self.now = now
     }
 
-    /// Returns `shown` if it is a host's issuer certificate for the key `issuer` and the domain currently trusts it. Otherwise
-    /// returns nil.
+    /// Returns the certificate `shown` if it is a host's issuer certificate, certifies the key `issuer`, and is currently trusted
+    /// by the domain. Otherwise returns nil.
     func trustedIssuerCertificate(_ shown: Certificate?, forKey issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,

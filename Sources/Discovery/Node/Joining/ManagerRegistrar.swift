@@ -5,9 +5,10 @@
 //   trust/root.key      the first host's root key
 //   trust/manager.key   the root key of any other host that may run all workloads; powerless until a statement admits it
 //
-//   Such a host offers its root to its neighbours until it is a manager. A manager admits the root if the host's
-//   invitation said so, or when an operator promotes the host. Otherwise it names the host as a standby, up to a limit.
-//   Only the issuer writes statements into the bundle, and it verifies each one regardless of its source.
+//   A host with trust/manager.key offers its root to its neighbours until the host is a manager. A manager admits the root if the
+//   host was invited as a manager, or when an operator promotes the host. Otherwise the manager names the host as a standby, up
+//   to a limit. Only the issuer writes statements into the trust bundle. The issuer verifies each statement, regardless of its
+//   source.
 
 import Glibc
 import Identity
@@ -27,7 +28,7 @@ struct ManagerRegistrar {
     private let paths: MeshPaths
     /// The roots that other hosts have offered, keyed by host name.
     private(set) var offers: [String: OfferedRoot] = [:]
-    /// The codes of the takeovers that an operator has confirmed on this host.
+    /// The confirmation codes of the manager takeovers that an operator has confirmed on this host.
     private var confirmed: Set<String> = []
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -47,8 +48,8 @@ struct ManagerRegistrar {
         ).signed(by: key, hostIssuer: domain.issuerKey)
     }
 
-    /// Adds a manager statement for this host's own root if the roster has statements but none for that root. This happens to the
-    /// first host after a root rotation.
+    /// Adds a statement that admits this host's own root, if the manager roster has statements but none for that root. The
+    /// domain's first host is in this situation after a root rotation.
     func recordOwnRootIfNeeded(_ domain: IssuerKeyMaterial) throws {
         guard !domain.bundle.roster.statements.isEmpty, let own = try selfAdmissionStatement(domain) else {
             return
@@ -153,7 +154,8 @@ struct ManagerRegistrar {
 
     /// Verifies the manager statements that a neighbour has sent, and adds the valid ones to the trust bundle.
     ///
-    /// - Parameter takeovers: the IDs of the takeovers that the node accepts because no manager is reachable.
+    /// - Parameter takeovers: the IDs of takeover statements, in which a standby makes itself a manager. The node accepts these
+    ///   statements because no manager is reachable.
     func applyStatements(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
         try addToBundle(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
             confirmed.contains(statement.confirmationCode)

@@ -27,7 +27,7 @@ struct RuntimeDirectory {
     /// so this waits up to 2 seconds for it, and then throws.
     static func createAndLock(_ paths: MeshPaths) throws(FileError) -> ClaimResult {
         var directory = RuntimeDirectory(paths: paths)
-        // A shared node owns only its subdirectory of the runtime directory.
+        // A shared node (one node for all users) skips this step, because it owns only its subdirectory of the runtime directory.
         if !directory.isShared {
             // A launcher may have requested this node just before mesh-system.service took over the directory.
             if SharedDirectory.isNonRootDirectory(

@@ -11,8 +11,8 @@ struct ComposeServiceNames {
         let accept: WorkloadConfiguration.AcceptRule
         /// The service's name in the file, in lower case.
         let key: String
-        /// The service's name in the file, as an alias. Nil if the name is invalid or matches the workload's name, which already
-        /// resolves in any letter case and with `_` for `-`.
+        /// The service's name in the compose file, as an alias. Nil if that name is invalid, or matches the workload's name. A
+        /// matching name needs no alias, because the workload's name already resolves in any letter case and with `_` for `-`.
         let ownName: NameAlias?
         /// The service's other names: its `container_name` and `hostname`, which apply in every network, and its per-network aliases.
         let others: [(name: NameAlias, network: String?)]
@@ -65,7 +65,7 @@ struct ComposeServiceNames {
                 taken.insert(name).inserted
             else { continue }
             workloads[service.key] = name
-            // Ignore invalid networks here, because the service's parser reports them.
+            // Ignore an invalid network list here. The error is reported when the service itself is parsed.
             networks[service.key] = (try? ComposeServiceNames.networks(of: service.value)) ?? []
             for network in Set(networks[service.key] ?? []) {
                 inNetwork[network, default: []].append(members.count)

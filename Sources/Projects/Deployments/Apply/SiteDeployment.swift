@@ -18,9 +18,9 @@ package enum SiteDeployment {
     /// How long a site's problem is treated as transient. The site agent checks again within this time, and may find it fixed.
     private static let graceMilliseconds = 4_000
 
-    /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
+    /// Fills in each site's port, files and password hashes, and allows the workload `mesh/sites` to call the sites' workloads.
     ///
-    /// - Parameter removed: the workloads that the same command removes, and whose addresses are therefore free.
+    /// - Parameter removed: the workloads that the same command removes. The site addresses of these workloads count as free.
     package static func resolveSites(
         _ applied: [AppliedWorkload], removing removed: [WorkloadName] = [], _ directories: MeshDirectories
     ) throws
@@ -69,7 +69,8 @@ package enum SiteDeployment {
     ) throws {
         let names = Set(workloads.map(\.spec.workload))
         for (index, route) in routes.enumerated() {
-            // An unchanged site keeps its original claim time. A new or changed site must not displace a deployed site.
+            // An unchanged site keeps the time at which it first claimed its address. A new or changed site gets no claim time
+            // and counts as the newest, because it must not displace a deployed site.
             routes[index].claims = standing.first { $0.id == route.id }?.claims
         }
         let losers = Set(SitePlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
@@ -188,7 +189,7 @@ package enum SiteDeployment {
         return only
     }
 
-    // MARK: Waiting for sites to be served
+    // MARK: Waiting until the applied sites are served
 
     /// Waits until the applied sites are served, and adds the results to `outcomes`. A certificate request that failed earlier is
     /// retried immediately.
@@ -249,12 +250,12 @@ package enum SiteDeployment {
 }
 
 extension AppliedWorkload {
-    /// Whether the workload comes from a Kubernetes manifest. Manifests are applied even if their Ingress can't be served, as in
-    /// earlier releases.
+    /// Whether the workload comes from a Kubernetes manifest. As in earlier releases, a manifest is applied even if its Ingress
+    /// can't be served.
     fileprivate var isFromManifest: Bool { compose?.service.contains("/") == true }
 }
 
-/// Hashes site passwords with the system's libcrypt, because deployment orders carry only bcrypt hashes.
+/// Hashes site passwords with bcrypt, using the system's libcrypt. Deployment orders carry only these hashes, not the passwords.
 enum SitePasswordHashing {
     private typealias Salting =
         @convention(c) (UnsafePointer<CChar>, UInt, UnsafePointer<UInt8>, Int32) -> UnsafePointer<CChar>?

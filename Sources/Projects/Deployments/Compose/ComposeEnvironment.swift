@@ -18,7 +18,8 @@ package struct ComposeEnvironment {
     private(set) var namedFiles: [String]
     private(set) var readsDefaultFile: Bool = true
 
-    /// - Parameter followsVariables: false to choose the files as releases up to 0.4 did.
+    /// - Parameter followsVariables: whether variables such as `COMPOSE_ENV_FILES` select the env files. Pass false to select the
+    ///   env files as releases up to 0.4 did.
     init(_ options: ComposeCommandLineOptions, in directory: String, followsVariables: Bool = true)
         throws(FileNote)
     {

@@ -23,7 +23,8 @@ package struct CurrentProjectNames {
     private var volumes: Set<String>?
     /// The project's directory, and the host paths of its writable bind mounts.
     private var binds: (directory: String, paths: [String]) = ("/", [])
-    /// Locates the stored deployment orders, which are consulted only for a name that isn't in the compose files.
+    /// The paths at which the stored deployment orders are found. The orders are read only to look up a name that isn't in the
+    /// compose files.
     private let paths: MeshPaths
 
     /// Returns nil if the current directory is not in a compose project.
@@ -96,8 +97,8 @@ package struct CurrentProjectNames {
         return isOwn ? "\(namespace)/\(text)" : nil
     }
 
-    /// Returns the name of the volume that a writable bind mount will use once the project is applied. Returns nil for other
-    /// paths, and for nested bind mounts.
+    /// Returns the name of the volume that will back the writable bind mount at the path `text` once the project is applied.
+    /// Returns nil if the path isn't such a mount, or lies inside another such mount.
     package func volumeName(forBindPath text: String) -> String? {
         let path: String = MountRoles.absolutePath(LogicalPath.absolute(text), in: "/")
         guard binds.paths.contains(path),

@@ -1,4 +1,5 @@
-// Reassembles a project's files from the archives that its current deployment orders refer to, for `mesh config export`.
+// Implements `mesh config export`, which reassembles a project's files. The files come from the archives that the project's
+// current deployment orders refer to.
 
 import Applications
 import Glibc
@@ -64,8 +65,8 @@ package struct ProjectExport {
         }
     }
 
-    /// Adds the files of one archive. A namespace may hold workloads from several applies, so the archive is skipped, with a
-    /// note, if one of its files differs from a file that was already added.
+    /// Adds the files of one archive. If one of these files differs from a file that was already added, skips the whole archive
+    /// and adds a note. Files can differ because a namespace may hold workloads from several runs of `mesh apply`.
     private mutating func addArchive(_ digest: String, usedBy specs: [WorkloadSpec]) throws(CommandError) {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {
@@ -95,8 +96,8 @@ package struct ProjectExport {
         notes += source.fixedPaths.compactMap { absolutePathNote(for: $0, in: archive) }
     }
 
-    /// Returns the archive's entries with later edits applied. A restart delivers edited files inside the deployment orders,
-    /// without updating the archive.
+    /// Returns the archive's entries, updated with the files that were edited later. The archive lacks these edits, because a
+    /// restart sends edited files inside the deployment orders without updating the archive.
     private func withEdits(_ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String)
         -> [FileArchive.Entry]
     {

@@ -29,7 +29,7 @@ struct IgnoredFiles {
     }
 
     private static func patternMatches(_ parts: [String], _ names: [String]) -> Bool {
-        // The possible numbers of path components matched by the pattern's parts so far.
+        // Each element is a number of leading path components that the pattern's parts so far can match.
         var ends: Set<Int> = [0]
         for (index, part) in parts.enumerated() {
             guard let first = ends.min() else { return false }

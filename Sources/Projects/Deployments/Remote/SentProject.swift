@@ -27,7 +27,7 @@ package struct SentProject: Sendable {
 
     /// The type tag in the first byte of each frame that follows the metadata. The rest of the frame is a `FileArchive`.
     enum FrameKind: UInt8 {
-        /// Files that mesh reads, and those that are mounted read-only.
+        /// Files that mesh itself reads, and files that are mounted read-only.
         case kept = 1
         /// The initial content of writable bind mounts.
         case seed
@@ -48,8 +48,8 @@ package struct SentProject: Sendable {
     var secrets: [SecretCommand: [UInt8]] = [:]
     /// The writable bind mounts, relative to the project's root on the remote host.
     var binds: [String] = []
-    /// The read-only bind mounts and secrets that the sender lacks or omits, relative to the project's remote root. The receiver
-    /// keeps its existing files at these paths.
+    /// The paths of read-only bind mounts and secrets that weren't sent, because the sender lacks or omits them. The paths are
+    /// relative to the project's root on the remote host. The receiver keeps its existing files at these paths.
     var unsent: [String] = []
     /// The sender's uid, or nil if a service runs as that uid. If the receiving user isn't root, that user becomes the owner of
     /// the files that have this uid.

@@ -25,8 +25,8 @@ package struct VolumeBlockDetails {
 }
 
 enum VolumeResetPlanner {
-    /// Unblocks a workload's volumes if the user appears to have reset the service by removing it and its files. Every blocked
-    /// volume in the group must look like such a reset.
+    /// Unblocks a workload's volumes if the user appears to have reset the service, by removing the service and its files. Does
+    /// nothing unless every blocked volume in the workload's group appears to have been reset.
     static func plan(_ state: AwaitedState, _ draft: PlanDraft) {
         guard state.acceptsOnlyInstance, case .holds(let holds)? = draft.ask(.holds(state.name, state.scope)),
             let own = holds.first(where: \.isMounted), holds.allSatisfy({ looksLikeReset($0, state) })

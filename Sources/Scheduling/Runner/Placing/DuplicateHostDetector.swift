@@ -41,9 +41,11 @@ extension ClonedHostDetector {
 final class DuplicateHostDetector {
     private let host: String
     private let paths: MeshPaths
-    /// The restoration record of another machine that was restored from this host's backup and has replaced this host.
+    /// Set once another machine has been restored from this host's backup and has replaced this host. Holds that machine's signed
+    /// record of the restore.
     private(set) var replacement: HostRestorationRecord?
-    /// The clone detector; nil in the host scope, or if this user can't read the host's key.
+    /// Detects another machine that runs from a copy of this host's disk. Nil in the host scope (`OrderScope.host`), or if this
+    /// user can't read the host's key.
     private var clones: ClonedHostDetector?
 
     init(host: String, paths: MeshPaths, clones: ClonedHostDetector?) {

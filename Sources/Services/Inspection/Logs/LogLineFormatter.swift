@@ -17,7 +17,7 @@ package struct LogLineFormatter {
     private let isTerminal: Bool
     /// The unfinished line of each source, with the time at which it began.
     private var parts: [LineSource: (time: ArraySlice<UInt8>, text: [UInt8])] = [:]
-    /// The source whose unfinished line has been partly printed.
+    /// The log source whose current line has been printed only in part, or nil if there is no such line.
     private var open: LineSource?
     /// The pending text for standard output.
     private(set) var text: [UInt8] = []
@@ -73,7 +73,8 @@ package struct LogLineFormatter {
 
     mutating func add(_ line: OutputLine, from directory: Int) {
         let source = LineSource(directory: directory, stream: line.stream)
-        // Print unfinished lines before mesh's notice, because a line that the program's exit cut off has no newline.
+        // Flush unfinished lines before printing mesh's own notice. If the program's exit cut a line off, that line has no
+        // newline to complete it.
         if line.stream == .mesh { flushUnfinishedLines() }
         if line.stream == .mesh, form != .json {
             if open != nil, isTerminal || form == .timestamps {

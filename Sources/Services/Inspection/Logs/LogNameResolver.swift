@@ -8,14 +8,15 @@ struct LogNameResolver {
     private(set) var patterns: [String] = []
     /// Whether the patterns may match several workloads.
     private(set) var isGroup: Bool
-    /// Whether the workloads exist only on this host.
+    /// Whether the selected workloads exist only on this host, and not on other hosts.
     private(set) var isHere = true
 
     /// - Parameters:
-    ///   - names: the arguments. If empty, the current directory's compose project is selected, or all workloads if it has none.
+    ///   - names: the command's arguments. If empty, the current directory's compose project is selected. If that directory has
+    ///     no project, all workloads are selected.
     ///   - here: the workloads that have logs on this host, or run here.
     ///   - shared: the workloads that other hosts may have.
-    ///   - applied: returns the workloads of a file, or of the current directory's project for nil.
+    ///   - applied: returns the workloads of the given file. Given nil, returns the workloads of the current directory's project.
     init(_ names: [String], here: Set<String>, shared: Set<String>, applied: (String?) -> [String])
         throws(CommandError)
     {

@@ -71,7 +71,7 @@ package struct RecordLine {
 
     private static let cut: StaticString = #"","event":"cut","after":""#
 
-    /// Returns the last hash of a deleted file if `line` is the notice of that deletion, or nil for any other line.
+    /// If `line` is the notice that a records file was deleted, returns the last hash of that file. Returns nil for any other line.
     static func deletedFileHash(in line: UnsafeRawBufferPointer) -> [UInt8]? {
         let start = 33 + cut.utf8CodeUnitCount
         guard hasEvent(line, cut), line.count > start + 64 else { return nil }

@@ -20,7 +20,8 @@ package enum StatusReport {
             + (isDetailed ? zip(instances, programs).map(StatusReport.detailsText).joined() : "")
     }
 
-    /// Returns the protections that an instance lacks because it runs with `mesh-launch --beside`. Empty for other instances.
+    /// Returns text that lists the protections that an instance lacks because it was started with `mesh-launch --beside`. Returns
+    /// an empty string for other instances.
     private static func missingProtectionsText(_ instance: Instance) -> String {
         let exposed: [String] = instance.report["exposed_ports"].list.compactMap(\.text).map {
             "port \($0) is open to the network now; make the program listen on 127.0.0.1"
@@ -81,7 +82,7 @@ package enum StatusReport {
         let egress = report["egress"].list.compactMap(\.text)
         if !egress.isEmpty { facts.addRow(["may go out to", egress.joined(separator: ", ")]) }
         facts.addRow(["directory", instance.directory])
-        // The facts table has no titles, so its header is just a newline.
+        // The columns of `facts` have no titles, so that table's header row is just a newline.
         return facts.text + publishedPortsTable(report["published"].list) + channelsTable(report)
             + callsTable(report["calls"].list) + calleeInstancesTable(report["calls"].list)
             + peersTable(report["peers"].list)

@@ -108,10 +108,10 @@ extension Restic {
 
     // MARK: Key files
 
-    /// Sorts the key files that `key` opens into the one that matches the config and those that don't. Each is tested in a
-    /// scratch repository, to avoid parsing restic's error messages.
+    /// Among the key files that `key` opens, separates the file that matches the repository's config from the files that don't.
+    /// Each file is tested in a scratch repository, to avoid parsing restic's error messages.
     ///
-    /// - Returns: nil if there are fewer than two key files, or none matches.
+    /// - Returns: nil if there are fewer than two key files, or if no key file matches.
     private func classifyKeyFiles(for key: BackupKey, _ scratch: SnapshotStore) throws -> (
         fitting: String, unfit: [String]
     )? {

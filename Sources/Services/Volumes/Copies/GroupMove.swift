@@ -48,8 +48,8 @@ package struct GroupMove {
         }
     }
 
-    /// Returns an error if a mount pins the group to its home host: either the group's own mount, or another project's mount of
-    /// its data.
+    /// Returns an error if a mount keeps the group from leaving its home host. That mount is either one of the group's own
+    /// mounts, or another project's mount of the group's data.
     private static func pinnedMountError(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths)
         -> CommandError?
     {
@@ -79,9 +79,10 @@ package struct GroupMove {
         }
     }
 
-    /// Moves the group, and waits until its services run again.
+    /// Moves the volume group to the target host, and waits until the group's services run again.
     ///
-    /// - Parameter returns: whether bind mounts that originated on the target host replace their original directories there.
+    /// - Parameter returns: applies to bind mounts that originated on the target host. If true, their data replaces the original
+    ///   directories on that host.
     /// - Returns: a description of the outcome, to be printed after the service's name.
     package func perform(returnsToOrigin returns: Bool = false) throws -> OutcomeText {
         let begin: Int = try runSteps(VolumeMoveController(group, to: host, returns: returns))

@@ -12,7 +12,8 @@ package struct EditTarget {
     /// The volume's home host, or an empty string on a standalone host.
     package let home: String
     private let workload: WorkloadName
-    /// The service's mount, or nil if no service has it, as after `mesh down` or after a restore before the first apply.
+    /// The service's mount of this volume. Nil if no service mounts the volume, such as after `mesh down`, or between a restore
+    /// and the first apply.
     package let mount: Mount?
 
     package init(_ volume: String, _ paths: MeshPaths) throws {

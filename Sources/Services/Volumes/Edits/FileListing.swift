@@ -1,4 +1,5 @@
-// A listing of a bind mount's directory, taken when its data moved away. Any later difference is an edit by the user.
+// A listing of the files in a bind mount's directory, taken when the data moved away from that directory. Any later difference
+// from the listing is an edit by the user.
 
 import AgentLogic
 import Glibc
@@ -18,23 +19,24 @@ struct FileListing: Equatable {
     var directory: String
     /// The marker ID that identifies the directory after a rename, or nil if the directory has no marker.
     var markerID: UInt64?
-    /// A lower bound for the time when a program last used the directory, in nanoseconds since 1970.
+    /// A program last used the directory at this time or later. The time is in nanoseconds since 1970.
     var usedAt: Int
     /// The files' states by relative path, or nil if the directory has too many files to compare.
     var entries: [String: FileState]?
     /// Files that were edited before the listing was made, and whose earlier state is unknown.
     var edited: Set<String> = []
-    /// The time of each file's last delivery from this directory, in nanoseconds since 1970.
+    /// For each file, when an edit was last delivered from this directory to the volume's home host, in nanoseconds since 1970.
     var deliveries: [String: Int] = [:]
-    /// The files for which the user has chosen the service's version. They aren't compared until their next delivery.
+    /// The files for which the user has chosen the service's version over the local one. Such a file isn't compared until an edit
+    /// to it is next delivered to the volume's home host.
     var discarded: Set<String> = []
 
     private static func listingPath(for volume: String, _ paths: MeshPaths) -> String {
         "\(paths.originsDirectory)/\(volume)"
     }
 
-    /// Returns the path of the listing for a checkout, which is a directory that never held the volume's data. The listing is a
-    /// hidden file next to the original directory's listing.
+    /// Returns the path of the listing file for a checkout: a directory that never held the volume's data. This file is hidden,
+    /// and lies next to the listing file of the volume's original directory.
     private static func listingPath(for volume: String, checkout directory: String, _ paths: MeshPaths)
         -> String
     {
@@ -117,7 +119,8 @@ extension FileListing {
         discarded = Set((try? fields.texts(6)) ?? [])
     }
 
-    /// Loads the stored listing, or creates a listing now. Returns nil if the directory isn't known to have held the volume.
+    /// Loads the stored listing of the bind mount's directory, or else scans the directory now. Returns nil if the directory
+    /// isn't known to have held the volume's data.
     init?(of bind: RelocatedBindMount, _ paths: MeshPaths) {
         let id: UInt64? = MarkerAttribute.marker(of: bind.directory)?.id
         if let stored = FileListing.stored(for: bind.volume, paths) {
@@ -134,8 +137,8 @@ extension FileListing {
             (entries ?? [:]).filter { $0.value.kind != .directory && $0.value.modified > leftAt }.keys)
     }
 
-    /// Returns bounds on the time when a program last wrote to the directory, or nil if that time is unknown. Mistaking such a
-    /// write for a user's edit would damage the data.
+    /// Returns bounds on the time when a program last wrote to the directory, or nil if that time is unknown. The time matters
+    /// because mistaking a program's write for a user's edit would damage the data.
     private static func lastUseTimeBounds(of bind: RelocatedBindMount, _ paths: MeshPaths) -> (
         earliest: Int, latest: Int
     )? {
@@ -156,7 +159,8 @@ extension FileListing {
             let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
         else { return nil }
         let used: Int = Int(clamping: noted) * second
-        // A program that died with its host has no recorded exit time, but it must have exited before the runner restarted.
+        // Use the runner's start time for the upper bound. A program that died with its host has no recorded exit time, but must
+        // have exited before the runner restarted.
         return (used, max(used + second, Int(clamping: own.begun) * 1_000_000))
     }
 }
@@ -194,7 +198,8 @@ extension RelocatedBindMount {
 }
 
 extension FormerVolumeEvidence {
-    /// Returns the volume markers of `path` and of its parent directories.
+    /// Returns the volume markers of `path` and of its parent directories. A marker is an extended attribute that identifies a
+    /// volume's directory.
     package static func marksAlongPath(of path: String, _ paths: MeshPaths) -> [FormerVolumeEvidence] {
         var marks: [FormerVolumeEvidence] = []
         var directory: String = FilePath.resolvingSymlinks(path)
@@ -202,7 +207,7 @@ extension FormerVolumeEvidence {
         while directory.count > 1 {
             defer { directory = FilePath.directory(of: directory) }
             let marker: VolumeIdentityMarker? = MarkerAttribute.marker(of: directory)
-            // A single file has no marker, so it is identified by its path alone.
+            // A volume that is a single file has no marker attribute, so such a volume is identified by its path alone.
             guard marker != nil || FileStatus(directory)?.isDirectory == false else { continue }
             listings = listings ?? FileListing.all(paths)
             let former: String? = listings?.first { _, listing in

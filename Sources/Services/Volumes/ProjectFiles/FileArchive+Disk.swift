@@ -123,7 +123,8 @@ extension FileArchive.Entry {
     }
 
     fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {
-        // Drop the write permissions of group and others, because checkouts differ in their umasks and these files are never written.
+        // Drop the write permissions of group and others. These permissions vary with each checkout's umask, and the archived
+        // files are never written to.
         self.init(path: path, kind: .directory, mode: status.st_mode & 0o755)
         switch status.st_mode & S_IFMT {
         case S_IFLNK:

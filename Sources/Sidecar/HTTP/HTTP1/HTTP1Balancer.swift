@@ -40,8 +40,8 @@ final class HTTP1Balancer: HTTPRelay {
     var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
 
-    /// When to count the request as unanswered, if its client has stopped sending. The request itself continues, because a client
-    /// that has given up looks the same as one that has half-closed its connection.
+    /// The time at which to count the request as unanswered, if the client has stopped sending. The request isn't aborted,
+    /// because a client that has given up looks the same as a client that has half-closed its connection.
     private var abandonedAt: MonotonicTime? { caller.hasEnded ? ticket?.overdueAt : nil }
 
     func run(at now: MonotonicTime) -> Bool {
@@ -101,8 +101,8 @@ final class HTTP1Balancer: HTTPRelay {
             let method: String = requests.method
             let hasBody: Bool = requests.isChunked || requests.contentLength > 0
             (request, isHeadRequest) = (.body, method == "HEAD")
-            // Expect the connection to close after a request whose body a server might ignore, because the callee's sidecar
-            // closes it then.
+            // If the request has a body that a server might ignore, the callee's sidecar closes the connection afterwards. So
+            // don't expect keep-alive.
             keepsAlive =
                 requests.keepsAlive && !(hasBody && RequestMethod.mayServersIgnoreBody(method))
             isRepeatable =

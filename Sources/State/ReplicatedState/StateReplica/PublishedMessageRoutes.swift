@@ -1,10 +1,10 @@
-// Routes published messages to selected hosts, in the state that a domain's hosts share.
+// Routes pub/sub messages to selected hosts, in the state store that a domain's hosts share.
 //
 // Theory of operation
 //
-//   A message on the channel `route` isn't forwarded. It names this replica's host, followed by the hosts that should receive the
-//   next message. Replicas announce their hosts to each other on the channel `host`. A replica that hasn't announced its host,
-//   such as one of an earlier release, receives every message.
+//   A message on the channel `route` isn't forwarded. That message names this replica's host, followed by the hosts that should
+//   receive the next message. Replicas announce their hosts to each other on the channel `host`. A replica that hasn't announced
+//   its host, such as a replica of an earlier release, receives every message.
 
 import Primitives
 
@@ -39,7 +39,7 @@ struct PublishedMessageRoutes: Sendable {
         if hosts.updateValue(host[...], forKey: peer) == nil { told.remove(peer) }
     }
 
-    /// Returns this replica's host and the peers to which it must now be announced, and marks those peers as informed.
+    /// Returns the name of this replica's host, and the peers that haven't been told that name yet. Marks the returned peers as told.
     mutating func takePendingHostAnnouncement(for peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID])
     {
         guard let own, told.count != peers.count else { return ([], []) }

@@ -1,17 +1,17 @@
-// Large changes are committed and merged by background jobs while clients are served; see BackgroundWorkState.swift.
+// Background jobs commit and merge large changes while clients are served; see BackgroundWorkState.swift.
 //
 // Theory of operation
 //
 //   The store is handed to one job at a time. The resulting deltas are the same as without jobs. Meanwhile clients keep using the
-//   keyspace, and their mutations wait for the store, as do other replicas' messages. The client whose command was large is
-//   answered once its delta is in the log.
+//   keyspace. The clients' mutations and other replicas' messages wait for the store. The client that sent the large command is
+//   answered once that command's delta is in the log.
 //
-//   Another replica's large delta takes three steps. A job decodes it to find its keys. Writes to those keys then wait while a
-//   second job merges it. Finally reads wait too, while it is applied to the keyspace in parts.
+//   Another replica's large delta takes three steps. First, a job decodes the delta to find its keys. Next, writes to those keys
+//   wait while a second job merges the delta. Finally, reads wait too, while the delta is applied to the keyspace in parts.
 //
-//   All writers wait in two cases. The first is while a second job commits the changes made during the first, so that the process
-//   terminates. The second is under `fsync: always`, until the job's deltas are on disk. Reads of other keys don't wait for the
-//   disk in that case.
+//   All writers wait in two cases:
+//   - While a follow-up job commits the changes made during the previous job, so that the chain of jobs ends.
+//   - Under `fsync: always`, until the job's deltas are on disk. Reads of other keys don't wait for the disk in this case.
 import Primitives
 
 /// An eventually consistent replica's bookkeeping for background jobs.
@@ -19,11 +19,12 @@ struct BackgroundJobState {
     enum MergeStage {
         case decoding(DeltaDecodingJob)
         case joining
-        /// The merge is being applied in parts. The value holds the mutations that the keyspace doesn't have yet.
+        /// The merged delta is being applied to the keyspace in parts. The associated value holds the mutations that haven't been
+        /// applied yet.
         case applying(ArraySlice<Mutation>)
     }
 
-    /// The job that currently holds the store. Meanwhile the replica's own `store` has no keys, and must not be changed.
+    /// The job that currently holds the store. While this job is set, the replica's own `store` has no keys, and must not be changed.
     var job: StoreUpdateJob?
     var join: MergeStage?
     /// The gossip inputs that arrived while the store was busy, and their total size.
@@ -34,7 +35,7 @@ struct BackgroundJobState {
     var records: (before: UInt64, last: UInt64?)?
     /// The number of the last mutation batch for which replies may be sent to clients.
     var answered: UInt64 = .max
-    /// Whether the current job is committing the changes made during the previous job.
+    /// Whether the current job is a follow-up job, which commits the changes that clients made while the previous job ran.
     var isCatchingUp = false
     /// Whether the backlog of disk writes is due to a background job's deltas. If so, only writing clients wait for the backlog.
     var isDraining = false
@@ -218,7 +219,8 @@ extension StateReplica {
     /// Commits the recorded mutations, in a background job if they are large. Returns true if a job now holds the store.
     mutating func commitOrStartCommitJob(at now: Now) -> Bool {
         guard background.job == nil else { return true }
-        // Under `fsync: always`, start a job only if no other work is using the store lock or `background.records`.
+        // Under `fsync: always`, start a job only if no merge is using the store lock, and no earlier job is still using
+        // `background.records`.
         guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
         else {
             commitPendingMutations(at: now)
@@ -300,7 +302,8 @@ extension StateReplica {
     private mutating func continueMergingDeltas(at now: Now) {
         switch background.join {
         case .decoding(let job)? where job.isDone && server.background.command == nil:
-            // Wait until all local mutations are committed. Clients woken by a correction from the store may have made more.
+            // Wait until all local mutations are committed. A correction from the store may have woken clients, and those clients
+            // may have made more mutations.
             guard server.keyspace.mutations.isEmpty else { return }
             // Lock all keys if out-of-order deltas are waiting, because they may be merged next and may touch any key.
             server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock

@@ -11,15 +11,15 @@
 import Primitives
 
 extension StateReplica {
-    /// Returns the lowest epoch for a start at `time`. Its low bits are random, because two boots of one disk image on a machine
-    /// without a clock battery see nearly the same time.
+    /// Returns the lowest epoch that a replica may use if it starts at `time`. The epoch's low bits are random, because two boots
+    /// of one disk image on a machine without a clock battery see nearly the same time.
     static func minimumEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
         let steps = max(0, time.seconds - Limits.epochOriginSeconds) / 4
         return UInt32(min(steps * 16, Limits.clockEpochMaximum)) + UInt32(seed % 16)
     }
 
-    /// Called when a peer rejects this replica. Restarts with a new epoch if the clock has jumped forward since this epoch was
-    /// derived from it, because the epoch may then be too low.
+    /// Called when a peer rejects this replica. If the clock has jumped forward since the current epoch was derived from the
+    /// clock, that epoch may be too low. In that case, schedules a restart with a new epoch.
     mutating func restartIfClockJumped(at now: Now) {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
@@ -27,8 +27,8 @@ extension StateReplica {
         scheduleRestartWithNewEpoch(after: store.replica.epoch)
     }
 
-    /// Records in the log that epoch `used` is taken. The process exits once that record is durable, so that it restarts with a
-    /// later epoch.
+    /// Writes a log record that marks the epoch `used` as taken. Once that record is durable, the process exits, so that the
+    /// replica restarts with a later epoch.
     mutating func scheduleRestartWithNewEpoch(after used: UInt32) {
         guard restartRecord == nil, persistEpoch(used) else { return }
         restartRecord = lastRecord
@@ -48,7 +48,8 @@ extension StateReplica {
 extension Limits {
     /// The start of 2025 in Unix time. Clock-derived epochs last for 33 years from then.
     static let epochOriginSeconds: Int64 = 1_735_689_600
-    /// The highest clock-derived epoch. This leaves room for 16 million starts after a clock that was far ahead.
+    /// The highest epoch that is derived from the clock. Even if the clock was far ahead, this cap leaves epochs for 16 million
+    /// more starts.
     static let clockEpochMaximum: Int64 = 0xFF00_0000
     /// How much the wall clock must gain on the monotonic clock to count as having been set forward.
     static let epochClockStep = MonotonicTime.Duration.seconds(30)

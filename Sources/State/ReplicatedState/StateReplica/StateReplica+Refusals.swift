@@ -112,7 +112,7 @@ extension GossipRefusal {
         case unknownPeer
         case tooManyPeers
         case otherGroup
-        /// The peer has rejected this replica's message, rather than the reverse.
+        /// The peer has rejected a message from this replica. In the other cases, this replica has rejected the peer's message.
         case refusedBy
     }
 

@@ -44,9 +44,9 @@ struct CopyReceiver {
         self.store = store
     }
 
-    /// Responds to an offered snapshot, and returns once the store holds the snapshot with this digest.
+    /// Responds to another host's offer of the snapshot with this digest. Returns once the store holds that snapshot.
     ///
-    /// - Parameter willCommit: called once everything has arrived, while the store still holds the older snapshot.
+    /// - Parameter willCommit: called once all of the new snapshot has arrived, while the store still holds the older snapshot.
     func receive(_ digest: [UInt8], over link: some SnapshotLink, willCommit: () throws -> Void = {}) throws {
         try replayJournal()
         let held = try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)
@@ -73,21 +73,22 @@ struct CopyReceiver {
         try updateStore(to: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit)
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
-        // Throw, so that no caller records a draft (an inconsistent first pass) as a valid copy.
+        // The received snapshot is a draft: the inconsistent first pass of a move. Throw, so that no caller records the draft as
+        // a valid copy.
         throw CommandError(
             "the volume's copy is incomplete: only the first pass of its move was received",
             fix: "finish the move")
     }
 
-    /// Throws if the snapshot that the store holds can't be unpacked on this host.
+    /// Throws if the stored snapshot can't be unpacked on this host because of the owners of its files.
     func requireUsableOwners() throws {
         try replayJournal()
         let held: PagedIndex = try loadIndex(at: indexFile)
         try SnapshotOwners(cachedIn: store.directory, of: held).requireUsable(for: held, in: store.directory)
     }
 
-    /// Checks that the offered volumes are the expected ones, and creates the `unfinished` marker file. The file is non-empty if
-    /// an earlier transfer may have left stray files.
+    /// Checks that the sender offers the expected volumes, and creates the marker file `unfinished`. The marker file is made
+    /// non-empty if an earlier transfer may have left stray files in the store.
     private func beginTransfer(volumeNames names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
@@ -138,8 +139,8 @@ struct CopyReceiver {
                 try old.forEachNode { _, _ in }
                 throw CommandError(damage)
             } catch is PagedIndex.CorruptionError {
-                // The old index is damaged, so the copy is unusable. Start over, treating its files as those of an interrupted
-                // initial copy.
+                // The old index is damaged, so the stored copy is unusable. Start over, and treat the stored files as leftovers
+                // of an interrupted initial transfer.
                 unlink(indexFile)
                 try DiskSpace.syncFile(store.directory)
                 try SnapshotFile(unfinishedFile, O_WRONLY).resize(1)

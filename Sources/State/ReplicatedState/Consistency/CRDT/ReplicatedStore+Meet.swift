@@ -2,23 +2,25 @@
 //
 // Theory of operation
 //
-//   A join must give the same result everywhere and at any time, so it can't consider the intent of a writer that didn't know of
-//   the other change. The replica whose change lost can. It detects the conflict when the remote change arrives, and resolves it
-//   with ordinary changes, which replicas of earlier versions understand too. So replicas needn't agree on these rules, and a
-//   replica that skips them merely writes no amendments.
+//   A CRDT join must give the same result everywhere and at any time. So a join can't consider the intent of a writer that didn't
+//   know of the other change. The replica whose change lost can consider that intent. That replica detects the conflict when the
+//   remote change arrives, and resolves it with ordinary changes, which replicas of earlier versions understand too. So replicas
+//   needn't agree on these rules, and a replica that skips them merely writes no amendments.
 //
-//   - Writes to a key with an expiry expire with it, even if the deleting replica hadn't seen them (`ends`). The expiry is
-//     written again before the deletion, so that a replica that has built on the remaining data sees it and does the same.
-//   - A key whose expiry was extended locally is restored whole when another replica expires it (`returns`), but not after DEL.
-//   - SET without an expiry is permanent. If it is later than a concurrent expiry, its replica clears that expiry (`persists`);
-//     if it is earlier than a SET with an expiry, the latter's replica writes its expiry again (`lasts`).
-//   - If a key has two types, the later one wins (`outlasts`).
-//   - A stream's last id is the highest that was written (`lastID`), and an entry that lost its id to another gets the next free
-//     id (`moves`).
-//   - Values from `mesh state import --anew` lose to other replicas' values (`yields`). They are dated 1970, which identifies
-//     them and makes every other value later; values that would add up are written again without them.
+//   - Writes to a key with an expiry expire with the key, even if the deleting replica hadn't seen them (`ends`). The expiry is
+//     written again before the deletion, so that a replica that has built on the remaining data sees the expiry and does the
+//     same.
+//   - If another replica expires a key whose expiry was extended locally, the whole key is restored (`returns`). A key isn't
+//     restored after DEL.
+//   - SET without an expiry is permanent. If that SET is later than a concurrent expiry, the SET's replica clears the expiry
+//     (`persists`). If that SET is earlier than a SET with an expiry, the later SET's replica writes its expiry again (`lasts`).
+//   - If a key has two types, the later type wins (`outlasts`).
+//   - A stream's last id is the highest id that was written (`lastID`). An entry that lost its id to another entry gets the next
+//     free id (`moves`).
+//   - Values from `mesh state import --anew` lose to other replicas' values (`yields`). The imported values are dated 1970, which
+//     identifies them and makes every other value later. Values that would add up are written again without the imported values.
 //
-//   Replaying the log finds the same amendments again. They are dropped if later local changes already contain them.
+//   Replaying the log finds the same amendments again. An amendment is dropped if later local changes already contain it.
 
 import Primitives
 
@@ -36,7 +38,7 @@ enum ConflictAmendment: Sendable {
     case yields
 }
 
-/// A key's state before a remote change is applied, used to detect conflicts.
+/// The state that a key had before a remote change was applied. `detectConflict` uses this state to find conflicts with local changes.
 struct KeyStateBeforeChange {
     var kind: RedisDataType?
     var expiry: KeyExpiry?
@@ -71,7 +73,8 @@ extension ReplicatedStore {
         return meeting
     }
 
-    /// Records an amendment if a remote change has conflicted with local ones. `meeting` is the key's state before the change.
+    /// Schedules an amendment (a follow-up change) if a remote change has conflicted with local changes. `meeting` is the key's
+    /// state before the remote change.
     mutating func detectConflict(_ change: OperationWithContext, _ meeting: KeyStateBeforeChange) {
         let key = change.operation.key
         // This replica's own change is being replayed from the log. Drop the pending amendment (follow-up change), because the
@@ -95,7 +98,8 @@ extension ReplicatedStore {
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
-            // Cancel the pending expiry, because the remaining contents belong to a key that was created again.
+            // The key was created again, and the remaining contents belong to the new key. So cancel the amendment that would
+            // expire them.
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
@@ -118,8 +122,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Handles a remote expiry for a key that had none. If a later local SET wrote the key, schedules an amendment that clears
-    /// the expiry.
+    /// Handles a remote change that sets an expiry on a key that had no expiry. If a later local SET wrote the key, schedules an
+    /// amendment (a follow-up change) that clears the expiry.
     private mutating func checkForLaterLocalSet(_ change: OperationWithContext) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
@@ -205,7 +209,8 @@ extension ReplicatedStore {
         if meets { amendments[key] = .yields }
     }
 
-    /// Returns whether a list was reimported here although other replicas already had it, so that its elements are duplicated.
+    /// Returns whether the list's elements are duplicated because `mesh state import --anew` imported the list here although
+    /// other replicas already had it.
     private func isDuplicatedByReimport(_ list: ReplicatedList) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
         return registers.contains { $0.time.isReimported && isLocalChange($0.dot) }
@@ -216,8 +221,9 @@ extension ReplicatedStore {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
-    /// Returns whether a local string was written by SET rather than by a partial edit. The answer comes from the write's delta,
-    /// which stays in the log while other replicas may lack it. Returns true if the delta is no longer in the log.
+    /// Returns whether the local write `dot` was a SET of the whole string rather than a partial edit. The answer comes from the
+    /// write's delta, which stays in the log while other replicas may lack that delta. Returns true if the delta is no longer in
+    /// the log.
     private func wasWrittenBySet(_ dot: LocalDot) -> Bool {
         guard let record = log.records(ofOrigin: dot.replica, fromCounter: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to

@@ -77,7 +77,7 @@ extension RaftCore {
         log.compact(through: index)
     }
 
-    /// Returns the state that replaces all records written to disk so far, including uncommitted entries.
+    /// Returns the state that replaces all records written to disk so far. The result includes the uncommitted log entries.
     ///
     /// - Parameter state: the serialized application state, with exactly the committed entries applied.
     package func persistentState(applicationState state: [UInt8]) -> RaftPersistentState {

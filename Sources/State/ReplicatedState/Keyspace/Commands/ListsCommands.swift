@@ -148,7 +148,7 @@ extension Keyspace {
         let ring = object.ring
         let element = arguments[2]
         var found: [Int] = []
-        // Treat a rank of `Int64.min` as 1, because in Redis its negation overflows, so that every match qualifies.
+        // Treat a rank of `Int64.min` as 1, to match Redis. Negating that rank overflows in Redis, so every match qualifies there.
         let rank = options.rank == .min ? 1 : options.rank.magnitude
         var matches: UInt64 = 0
         let length = options.longest == 0 ? ring.count : min(ring.count, Int(options.longest))

@@ -59,7 +59,7 @@ extension Keyspace {
     }
 
     /// Implements ZUNION, ZINTER, ZDIFF and their variants. `first` is the index of the `numkeys` argument. If `stores` is true,
-    /// the result is stored under the key before it.
+    /// the argument before `numkeys` names the key in which the result is stored.
     mutating func combineSortedSets(
         _ operation: SetOperation, keyCountAt first: Int, stores: Bool = false, onlyCounts: Bool = false
     ) throws(RedisError) {

@@ -139,7 +139,8 @@ struct ClientTrackingTable {
 }
 
 extension [ClientID] {
-    /// Returns the first index whose element satisfies `isBehind`, by binary search.
+    /// Returns the index of the first element for which the predicate `isBehind` is true, or `count` if there is none. Uses
+    /// binary search.
     fileprivate func partitioningIndex(where isBehind: (ClientID) -> Bool) -> Int {
         var low = 0
         var high = count

@@ -3,8 +3,8 @@
 import Primitives
 
 extension StateConfiguration {
-    /// The default values of settings that clients read with CONFIG GET, or set to their current value. Only the settings in
-    /// `effective` have an effect.
+    /// The default values of settings. Clients may read these settings with CONFIG GET, or set them to their current value. Only
+    /// the settings listed in `effective` have an effect.
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
@@ -137,7 +137,7 @@ extension StateServer {
         }
         switch name {
         case "maxmemory":
-            // A value of 0 restores the limit from the workload's config.
+            // `maxmemory 0` restores the memory limit that the workload's config sets.
             let asked = try parseMemorySetting(value, label)
             let bytes = asked == 0 ? memoryGranted : asked
             guard memoryGranted == 0 || 1...memoryGranted ~= bytes else {

@@ -337,8 +337,8 @@ package struct KeyspaceSettings: Sendable {
     /// The classes of keyspace events that are published.
     var events: KeyEventClasses = []
 
-    /// This replica's offset within `streamSequenceStep`, so that replicas generate different stream IDs. If 0, there are no
-    /// other writers, and sequence numbers increase by one.
+    /// This replica's offset within `streamSequenceStep`. The offset makes replicas generate different stream IDs. 0 means that
+    /// there are no other writers, in which case the sequence numbers of stream IDs increase by one.
     package var streamSequence: UInt64 = 0
     /// The distance between the sequence numbers that one replica generates within a millisecond.
     package static let streamSequenceStep: UInt64 = 1 << 16
