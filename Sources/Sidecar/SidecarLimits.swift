@@ -6,20 +6,21 @@ extension Limits {
     static let resolutionsMaximum = 1024
     /// The maximum size of a message from the launcher. The configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
-    /// The maximum number of unbound sockets pooled per kind. A pool starts at `blankSocketsMinimum`, and is refilled when half empty.
+    /// The maximum size of each pool of unbound sockets; there is one pool per socket kind. A pool starts with
+    /// `blankSocketsMinimum` sockets, and is refilled when half empty.
     package static let blankSocketsMaximum = 48
     package static let blankSocketsMinimum = 6
     /// The maximum number of UDP associations per sidecar, in both directions. `associationIdle` is their idle timeout.
     package static let associationsMaximum = 4096
     package static let associationIdle = MonotonicTime.Duration.seconds(300)
-    /// The maximum number of a callee's additional ports that may reply on one UDP association.
+    /// The maximum number of ports, besides the destination port, from which the called workload may reply on one UDP association.
     static let answeringPortsMaximum = 16
     /// The maximum number of the workload's listening sockets that are examined.
     static let listenersMaximum = 1_024
-    /// The maximum number of distinct pending DNS queries. At most three queries wait for each lookup by the host's resolver, so
-    /// there is always room for queries about mesh names.
+    /// The maximum number of distinct pending DNS queries. Each lookup by the host's resolver has at most three queries waiting
+    /// for it, so those lookups always leave room for queries about mesh names.
     package static let nameQueriesMaximum = 4096
-    /// The maximum number of clients waiting for DNS answers. `nameConnectionsMaximum` limits their TCP connections.
+    /// The maximum number of clients waiting for DNS answers. `nameConnectionsMaximum` limits the DNS clients' TCP connections.
     package static let nameAskersMaximum = 16_384
     package static let nameConnectionsMaximum = 1024
     /// The maximum number of flow records queued for writing to disk.

@@ -55,8 +55,8 @@ package struct NeighbourDialPlanner: Sendable {
         var pause = Limits.seedDelayMinimum
         /// The time at which the current connection was established; nil while unconnected.
         var met: MonotonicTime?
-        /// The redial delay after a connection that closed immediately. It grows, so that a host that rejects this one is dialled
-        /// less and less often.
+        /// The delay before redialling after a connection that closed immediately. The delay grows, so that a host that rejects
+        /// this node is dialled less and less often.
         var pauseAfterRefusal = Limits.seedDelayMinimum
         var problem: String?
     }
@@ -119,8 +119,8 @@ package struct NeighbourDialPlanner: Sendable {
         few.isExcluded(host, at: now)
     }
 
-    /// Reconnects after this guest has received a certificate under another root or token. The host learns of the new certificate
-    /// only from a new handshake.
+    /// Reconnects after this guest container has received a certificate under a different root key or token. The host that the
+    /// guest connects to learns of the new certificate only from a new handshake.
     package mutating func reconnectAfterGuestRenewal(at now: MonotonicTime) -> [Effect] {
         guest?.resumeDialling()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
@@ -169,7 +169,7 @@ package struct NeighbourDialPlanner: Sendable {
         return setDialCandidates(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
     }
 
-    /// Whether a known host that should be connected isn't, or this node has no known hosts and no connections.
+    /// Whether this node lacks a wanted connection to a known host, or has neither known hosts nor connections.
     package var isMissingHosts: Bool { !missing.isEmpty || hosts.isEmpty && links.isEmpty }
 
     private mutating func updateDialTargets(at now: MonotonicTime) -> [Effect] {
@@ -178,8 +178,8 @@ package struct NeighbourDialPlanner: Sendable {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
         if guest != nil { return updateGuestDialTargets(connectedAddresses: linked, at: now) }
-        // Don't count a connection to a seed as a chosen neighbour. Every host dials the host that invited it, so in a large
-        // domain the inviting host would otherwise keep all those connections.
+        // Don't count a connection to a seed address as a chosen neighbour. Every host dials the host that invited it. In a large
+        // domain, the inviting host would keep all those connections if they counted.
         let chosen = few.chooseNeighbours(
             from: hosts, connected: linked.mapValues { !$0.allSatisfy(seeds.contains) }, ownName: ownName,
             at: now)
@@ -197,8 +197,8 @@ package struct NeighbourDialPlanner: Sendable {
             }
         }
         updateMissingHosts((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
-        // Update the hosts' addresses before the seeds, so that an address that is no longer a seed but is a host's endpoint
-        // stays connected.
+        // Update the known hosts' addresses before the seed addresses. A former seed address then stays connected if it is also a
+        // known host's endpoint.
         let effects = setDialCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         updateNeedForSeeds(isLargeDomain: chosen != nil)
         return effects + setDialCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
@@ -352,7 +352,7 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// The delay between the first dials to several endpoints of one host.
+    /// The delay between dialling one endpoint of a host and dialling its next endpoint, on the first attempt.
     static let nextPlaceDelay = MonotonicTime.Duration.milliseconds(300)
     /// The interval between LAN announcements while a host is missing; doubled each time.
     static let lanDiscoveryPause = MonotonicTime.Duration.seconds(2)

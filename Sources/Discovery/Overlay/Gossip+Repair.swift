@@ -29,7 +29,7 @@ extension Gossip {
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
-        // Inventory messages are handled outside `Gossip`, which doesn't know which updates are stored.
+        // These messages compare two nodes' stored updates. They are handled outside `Gossip`, which doesn't know what is stored.
         case .sums, .holds: break
         }
     }
@@ -41,7 +41,7 @@ extension Gossip {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
-            // If only one copy of the update has arrived, ask this neighbour to push future updates too, in case the one sender fails.
+            // If the update has arrived from only one sender, ask this neighbour to push future updates too, in case that sender fails.
             if updates[index].copies < Limits.gossipCopiesWanted, nextGraft <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {

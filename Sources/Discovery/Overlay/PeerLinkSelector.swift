@@ -92,7 +92,7 @@ package struct PeerLinkSelector: Sendable {
         }
     }
 
-    /// Adopts an existing link as one that this node wants.
+    /// Adds an already connected peer to `desired`, the peers that this node wants connections to.
     package mutating func markDesired(_ peer: Peer) {
         if !desired.contains(peer) { desired.append(peer) }
     }

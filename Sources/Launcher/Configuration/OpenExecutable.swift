@@ -98,8 +98,8 @@ struct OpenExecutable {
         if isAtPath, interpreter != nil || !KernelRelease.namesExecutedDescriptors || isLink {
             return executeByPath(arguments, environment)
         }
-        // Prefer the descriptor opened in this mount namespace if it is the same file, because the kernel ignores the set-user-ID
-        // bit on mounts of another namespace.
+        // If `path` still refers to the same file, execute the descriptor that was just opened in this mount namespace. The
+        // kernel ignores the set-user-ID bit on mounts of another namespace.
         let image = isAtPath ? here.descriptor : file.descriptor
         _ = mesh_execute_descriptor(image, arguments.pointers, environment.pointers)
         // Fall back to the path, because a binfmt_misc(5) interpreter may need one.
@@ -143,7 +143,8 @@ struct OpenFile {
     let stamp: FileStamp
     /// The first bytes of the file, used to find a script's interpreter.
     let head: [UInt8]
-    /// Whether the program will see this file through another mount tree, at the same path but with different device and inode numbers.
+    /// Whether the program will see this file through a different mount tree. The file has the same path there, but different
+    /// device and inode numbers.
     let isMovedLater: Bool
 
     /// Opens the file at `path`. Returns nil if it is unreadable or not a regular file.

@@ -75,7 +75,8 @@ struct InitialSidecarProcess {
             throw error
         }
         processID = child
-        // Move the child to another CPU, because in a virtual machine the scheduler would wake it on this one even if another is idle.
+        // Move the child to another CPU. In a virtual machine, the scheduler would otherwise wake the child on this process's
+        // CPU, even if another CPU is idle.
         mesh_keep_off_own_processor(child)
         Packet.send([0], to: gate)
     }

@@ -7,8 +7,9 @@ import Workloads
 enum NodeSystemdUnit {
     private static let name = "mesh-node.service"
 
-    /// Whether the unit can serve this launch. The unit runs without mesh's environment variables, so it can't serve custom
-    /// directories or a test. Variables that only repeat the default directories, as the runner's do, are fine.
+    /// Whether the node that the systemd unit starts is suitable for this launch. The unit runs without mesh's environment
+    /// variables, so it doesn't suit custom directories or a test. Variables that just name the default directories, as the
+    /// runner's variables do, are fine.
     private static var canServeThisLaunch: Bool {
         let account: UnixAccount = .current()
         let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }

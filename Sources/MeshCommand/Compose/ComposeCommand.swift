@@ -88,7 +88,7 @@ struct ComposeCommandTranslator {
     /// changed.
     mutating func selectTargetMachine(_ arguments: ComposeArguments, invokedAsDocker isLinked: Bool) throws {
         guard ![.version, .config].contains(verb) else {
-            // `version` and `config` don't need the target machine, so don't query it for its projects.
+            // `version` and `config` don't need the target machine, so don't ask that machine for its list of projects.
             if try SSHHost.fromEnvironment() != nil { KnownProjects.ofOtherMachine = { [] } }
             return
         }

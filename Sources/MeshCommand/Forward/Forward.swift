@@ -127,13 +127,13 @@ struct Forward: ParsableCommand {
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)
-        // The number of remaining polls for refusals. Several polls are needed, because a refusal is recorded shortly after its
-        // connection closes, and is often followed by others.
+        // The number of remaining polls for refused connections. Several polls are needed, because a refusal is recorded shortly
+        // after the connection closes, and more refusals often follow.
         var looks = 0
         var isTold = false
         while true {
             var polled = [signals, launch.channel, launch.errorOutput].map(Poll.Source.input)
-            // Refusals that arrive during the pause are reported together.
+            // Pause before polling, so that connections refused in the meantime are reported together.
             if looks > 0 { usleep(pause) }
             Poll.wait(for: &polled, milliseconds: looks > 0 ? 0 : -1)
             if polled[0].isReady {
@@ -152,8 +152,8 @@ struct Forward: ParsableCommand {
             looks -= 1
             var updates = standing.newRefusalsText()
             if !updates.isEmpty { isTold = true }
-            // If no refusal was recorded, probe for the cause, because connections that are closed when their permit is revoked
-            // aren't recorded as refusals.
+            // If no refusal was recorded, probe to find out why the connection closed. A connection that is closed because its
+            // permit (authorization) was revoked isn't recorded as a refusal.
             if looks == looksMaximum / 2, !isTold, let reason = standing.unreachableError(ports) {
                 updates = "mesh: \(reason)\n"
                 isTold = true

@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   The policy revokes the host's issuer, operator key and policy key, which hosts of earlier releases also honour. If the
-//   host is a manager, a signed statement retires its root. That root stays valid for the keys of the remaining hosts, so
-//   that none of them needs a new certificate and no running flow is cut.
+// The domain's policy revokes the host's issuer (certificate authority), operator key and policy key. Hosts of earlier releases
+// honour these revocations too. If the host is a manager, a signed statement retires its root key. That root key stays valid for
+// the keys of the remaining hosts, so that no remaining host needs a new certificate and no running flow is cut.
 //
-//   Every step is idempotent, and the root is retired last, so repeating the command completes an interrupted removal.
+// Every step is idempotent, and the root key is retired last, so repeating the command completes an interrupted removal.
 
 import HostClient
 import HostSupport
@@ -21,7 +21,7 @@ struct HostRemoval {
     private let isForced: Bool
     private var managers: DomainManagers
     private var hasTakenOver = false
-    /// Whether a user must confirm this host's takeover as manager on each of the other hosts.
+    /// Whether this host's takeover as manager needs a user's confirmation, which must be given on each of the other hosts.
     private var needsConfirmation = false
 
     /// - Parameter isForced: whether `--take-over` was given.
@@ -62,7 +62,8 @@ struct HostRemoval {
 
     // MARK: Obtaining signing authority
 
-    /// Ensures that this host can sign the removal. This host takes over as manager if the last manager is being removed.
+    /// Ensures that this host has the authority to sign the host's removal. If the host being removed is the last manager, this
+    /// host takes over as manager.
     mutating func obtainSigningAuthority() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
@@ -151,7 +152,7 @@ struct HostRemoval {
 
     /// How many more IDs fit in the list of still-valid keys and statements, in the manager statement that retires the root key.
     var keptIDCapacity: Int {
-        // Reserve four entries, because a takeover adds up to four keys and statements.
+        // Leave room for four more IDs, because taking over as manager adds up to four keys and statements.
         max(
             0,
             Limits.managerKeptMaximum - remainingHostKeys.count - host.keyIDs.count - roster.statements.count
@@ -175,8 +176,8 @@ struct HostRemoval {
     func keyIDsToRevoke() throws(CommandError) -> [[UInt8]] {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
-        // Find policy keys from the stored policies' signatures too, because a manager on an earlier release doesn't announce its
-        // policy key.
+        // Also collect the policy keys that signed the stored policies, because a manager that runs an earlier release doesn't
+        // announce its policy key.
         let signers = try StoredPolicies.allPolicies(paths).map(\.certificate).filter {
             roots.contains($0.issuerKeyID)
         }
@@ -194,8 +195,8 @@ struct HostRemoval {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
         let roster = managers.roster
-        // Where possible, also re-sign the deployment orders that depend on previously removed roots, because the trust bundle
-        // eventually forgets those roots.
+        // Where possible, also re-sign the deployment orders whose signatures depend on a root key that was removed earlier. The
+        // trust bundle eventually drops such root keys.
         let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isRootActive($0) && !roots.contains($0) } ?? false
         return try SignatureRenewal.signOrdersAgain(paths) { certificate in

@@ -10,7 +10,7 @@ import Workloads
 struct ProjectRequest {
     enum Verb: String, CaseIterable {
         case plan, apply, down, start, pull, build, run
-        // The remaining subcommands are run as a `ServiceRequest`, which also accepts `down` and `start`.
+        // The subcommands below run as a `ServiceRequest`. `down` and `start` can also run as one.
         case stop, restart, rm, kill, wait, ps, top, images, port, volumes, ls
     }
 
@@ -122,7 +122,7 @@ struct ProjectRequest {
             return adaptedForCompose(
                 try ProjectServicesCommand(try RequestedProject(self, receiver)).makeOutput())
         case .restart where receiver != nil:
-            // Only install the edited files, because the restart itself follows as a separate `ServiceRequest`.
+            // Install the edited files, but don't restart here. The restart follows as a separate `ServiceRequest`.
             try receiver?.installEdits(paths)
             return CommandOutput(text: "")
         case .run: return CommandOutput(text: try RunPreparation(self, receiver).prepare().save() + "\n")
@@ -180,7 +180,7 @@ extension ProjectRequest {
         }
         (services, command) = try (fields.texts(2), fields.texts(3))
         selection = ComposeCommandLineOptions(profile: try fields.texts(4), projectName: fields[5]?.asText)
-        // Use the current directory, because the receiver changes to the project's directory.
+        // Use ".", because the process that receives the request changes its working directory to the project's directory.
         if fields.isTrue(12) { selection.projectDirectory = "." }
         directories = MeshDirectories(runtimeDirectory: fields[6]?.asText, stateDirectory: fields[7]?.asText)
         (givenTrustDomain, host) = (fields[8]?.asText, fields[9]?.asText)

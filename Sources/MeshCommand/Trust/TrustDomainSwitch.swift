@@ -78,8 +78,8 @@ enum TrustDomainSwitch {
             }
         }
         unlink(paths.requestedKeyFile)
-        // Stop the node that all users share, because it has restarted in the meantime. At its next start, the node makes the new
-        // trust bundle readable to all users.
+        // If all users of this machine share one node, stop that node again, because it has restarted in the meantime. At its
+        // next start, the node makes the new trust bundle readable to all users.
         if paths.domain != paths.state { stopNode(paths) }
     }
 }

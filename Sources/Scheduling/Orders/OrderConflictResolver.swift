@@ -2,15 +2,15 @@
 //
 // Theory of operation
 //
-//   The domain's store has one value for each key, and any host can write it. A host follows the later of two orders, and writes
-//   its own back if the store has an earlier one.
+// The domain's store has one value for each key, and any host can write that value. Of two orders, a host follows the newer one.
+// If the store has the older one, the host writes its newer order back.
 //
-//   An order whose signing key is revoked after this host has accepted it is an orphan. It stays in effect, so that removing a
-//   host stops no workload. Any order that verifies replaces it, regardless of its time. Hosts that have such a valid order keep
-//   writing it back as long as the store has the orphan.
+// An orphan is an order whose signing key was revoked after this host accepted the order. An orphan stays in effect, so that
+// removing a host stops no workload. Any order with a valid signature replaces an orphan, even if that order is older. Hosts that
+// have such a valid order keep writing it back as long as the store has the orphan.
 //
-//   Orders can arrive before the trust bundle that contains their manager's root. The store delivers each order only once, so
-//   rejected orders are retained, and verified again when the trust bundle or revocations change.
+// An order can arrive before the trust bundle that contains the root key of the order's manager. The store delivers each order
+// only once, so rejected orders are retained, and verified again when the trust bundle or revocations change.
 
 import Identity
 import Primitives
@@ -66,7 +66,8 @@ package struct OrderConflictResolver: Sendable {
 
     package init() {}
 
-    /// Verifies the store's value for `key` against the order in effect, and returns the step to take, if any.
+    /// Verifies the deployment order that the store has under `key`, and compares it with the order in effect on this host.
+    /// Returns the action to take, if any.
     package mutating func resolve(
         _ bytes: [UInt8], forKey key: String, current held: CurrentOrders, trust: OrderVerifier
     ) throws(PlacementOrderError) -> Resolution? {
@@ -85,7 +86,7 @@ package struct OrderConflictResolver: Sendable {
         }
         let old = known.order.issuedAt
         let new = order.issuedAt
-        // Break ties within one millisecond by comparing bytes, so that all hosts choose the same order.
+        // If both deployment orders were issued in the same millisecond, compare their bytes, so that all hosts choose the same one.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
         // If two deployment orders have the same time and either is redacted (`isOutline`), they are one order, encrypted for
         // different hosts. Accept the store's version.
@@ -141,7 +142,8 @@ package struct OrderConflictResolver: Sendable {
         return steps
     }
 
-    /// Returns the keys of the orders with a revoked signature that no valid order has replaced within `answerTimeout`.
+    /// Returns the store keys whose deployment order has a revoked signature, and wasn't replaced by a valid order within
+    /// `answerTimeout`.
     package func keysOfUnreplacedRevokedOrders(at now: MonotonicTime) -> Set<String> {
         Set(orphans.filter { now - $0.value >= OrderConflictResolver.answerTimeout }.keys)
     }

@@ -1,7 +1,7 @@
 import Workloads
 
 extension PlacementOrder {
-    /// A redacted copy of the order, for hosts that aren't allowed to read its full spec.
+    /// A redacted copy of this deployment order, for hosts that aren't allowed to read the full workload spec.
     package var outline: PlacementOrder {
         guard case .run(let spec, let isStopped, let turn) = subject else { return self }
         var outline = self

@@ -78,8 +78,8 @@ extension HostPlacer {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Returns whether the slot's next instance replaces a lost one, and so needn't wait for its dependencies. That is so if the
-    /// slot has served before and no instance of an older version still holds it.
+    /// Returns whether the next instance in `slot` replaces a lost instance, and so needn't wait for its dependencies. That is so
+    /// if an instance has served in the slot before, and no instance of an older version still holds the slot.
     private func replacesLostInstance(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         knowledge.served.contains(slot)
             && !assignedHosts(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
@@ -100,7 +100,8 @@ extension HostPlacer {
             return mayStart
         }
         let epoch = nextAssignmentEpoch(of: slot)
-        // A reservation with an earlier epoch has already led to an assignment.
+        // Withdraw this host's reservation if its epoch is older than `epoch`, because that reservation has already led to an
+        // assignment.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdrawReservation(slot) }
         func hostRank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let reservations = (knowledge.askers[slot] ?? []).compactMap {
@@ -166,8 +167,8 @@ extension HostPlacer {
             * 2
     }
 
-    /// Returns whether a host may run the instance slot. If the workload has failed everywhere and runs nowhere, a host on which
-    /// it failed may retry.
+    /// Returns whether `host` may run the instance `slot`. A host on which the workload has failed may retry if the workload has
+    /// failed on all hosts and runs nowhere.
     func mayRunSlot(_ slot: Slot, _ spec: SchedulingSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
         guard hasFailed(spec, on: host), assignedHosts(of: slot).isEmpty else { return false }
@@ -200,9 +201,9 @@ extension HostPlacer {
         }
     }
 
-    /// Chooses an eligible host with room for the slot, or returns nil. Hosts under resource pressure come last. This host is
-    /// preferred if `prefersThisHost`, and next a host that has the stopped instance. Ties go to the fewest instances of the
-    /// workload, and then the lowest load.
+    /// Chooses an eligible host with room for the instance `slot`, or returns nil. Hosts under resource pressure come last. The
+    /// first choice is this host if `prefersThisHost` is true, and the second is a host on which the instance is stopped. In a
+    /// tie, the host with the fewest instances of the workload wins, and then the host with the lowest load.
     func chooseHost(
         _ slot: Slot, _ spec: SchedulingSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {

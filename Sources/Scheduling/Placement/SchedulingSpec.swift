@@ -44,8 +44,8 @@ package struct SchedulingSpec: Hashable, Sendable {
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
-    /// Returns whether `host` is the workload's home host and has, or had, any of its volumes. Such a host runs the workload even
-    /// if it is cordoned or drained, because no other host can.
+    /// Returns whether `host` is the workload's home host, and stores or once stored any of the workload's volumes. Such a host
+    /// runs the workload even while the host is cordoned or drained, because no other host can run it.
     func hasVolumesOnHomeHost(_ host: HostStatus) -> Bool {
         placement.home == host.host
             && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }

@@ -39,7 +39,8 @@ package enum VolumeChecks {
         }
     }
 
-    /// Reports volumes with several home hosts, and protected volumes with none, which a rollback in release 0.3.0 could cause.
+    /// Reports volumes that have several home hosts, and protected volumes (with copies, backups or takeover) that have no home
+    /// host. A rollback in release 0.3.0 could cause this.
     private static func homeHostFindings(_ paths: MeshPaths) -> [Finding] {
         let works: [PlacedWorkloadList.PlacedWorkload] =
             (try? DomainHosts.connectIfSynced(paths)?.placedWorkloads().works) ?? []

@@ -45,7 +45,7 @@ final class Driver {
     private var inputs: [SidecarCore.Input] = []
     private var effects: [SidecarCore.Effect] = []
     private var isHandling = false
-    /// The inbound stream that the core is currently authorizing.
+    /// The incoming stream from a peer sidecar that `SidecarCore` is currently authorizing.
     private(set) var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
     private var timer: Scheduled<Void>?
     private var timerDeadline: MonotonicTime?
@@ -287,7 +287,7 @@ final class Driver {
         } catch {
             return logErrorAndFailStartup("cannot start the DNS server: \(error)")
         }
-        // A failure isn't fatal, because a running program may already have bound the loopback DNS address.
+        // Failing to open the loopback DNS listener isn't fatal, because a running program may already have bound that address.
         do { try dns.server.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }

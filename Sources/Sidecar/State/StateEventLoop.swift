@@ -2,17 +2,17 @@
 //
 // Theory of operation
 //
-//   One thread exclusively owns the keyspace, the replicated store and the log, so they need no lock. It reads the sidecar's
-//   channel itself. Disk results arrive as closures through an inbox, and a byte in a pipe wakes the thread if it is asleep.
+// A single thread exclusively owns the keyspace, the replicated store and the log, so they need no lock. That thread also reads
+// the sidecar's channel. Disk results arrive as closures in an inbox, and a byte in a pipe wakes the thread if it is asleep.
 //
-//   Each iteration (turn) waits, runs the inbox, reads each readable connection once, lets the owner end the turn and release
-//   replies, and then writes. While all replies are waiting for the disk, the thread waits too, so that requests arriving
-//   meanwhile share one turn and the next sync.
+// Each iteration (turn) waits, runs the inbox, reads each readable connection once, lets the `StateLoopOwner` end the turn and
+// release replies, and then writes. While all replies are waiting for the disk, the thread waits too, so that requests arriving
+// meanwhile share one turn and the next disk sync.
 //
-//   Many clients send thousands of requests before reading the first reply. So replies are buffered here, up to a fraction of the
-//   workload's `memory` across all connections. Beyond that, a connection's requests are still read, since they are usually
-//   shorter than replies, but aren't executed. If they also exceed their limit, neither end can make progress. The connection is
-//   then closed after a timeout, and the reason is logged.
+// Many clients send thousands of requests before reading the first reply. So replies are buffered here, up to a fraction of the
+// workload's `memory` across all connections. Beyond that limit, a connection's requests aren't executed. They are still read,
+// since requests are usually shorter than replies. If the buffered requests exceed their limit too, neither end can make
+// progress. The connection is then closed after a timeout, and the reason is logged.
 
 import CLinuxShims
 import Glibc
@@ -38,7 +38,7 @@ protocol StateLoopOwner: AnyObject {
     func handleLoopIterationEnd()
     /// Performs work that was deferred until this iteration's replies were written. Returns true if `handleLoopIterationEnd` must be called again.
     func runDeferredWork() -> Bool
-    /// Whether reading the connections can wait until posted work or a sidecar message arrives.
+    /// Whether the loop may postpone reading from clients until posted work or a message from the sidecar arrives.
     var canDeferReads: Bool { get }
     /// Whether non-urgent posted work should also wake the loop immediately.
     var wantsImmediateWakeup: Bool { get }
@@ -101,12 +101,12 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     static let readBytes = 64 << 10
-    /// The maximum delays, in milliseconds, for non-urgent work (`timeoutMaximum`) and for reading the connections
-    /// (`readingLaterMaximum`).
+    /// The longest delays, in milliseconds: `timeoutMaximum` for running non-urgent posted work, and `readingLaterMaximum` for
+    /// reading from clients.
     private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
-    /// The events that epoll reports even if they aren't requested. They are requested explicitly, because an empty mask would
-    /// unregister a connection.
+    /// The error and hang-up events, which epoll reports even if they aren't requested. The loop requests them anyway, because an
+    /// empty event mask would unregister a connection.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
 
     /// The address to which clients connect.
@@ -194,8 +194,8 @@ final class StateEventLoop: @unchecked Sendable {
         for (socket, address) in all { addConnection(socket, from: address) }
     }
 
-    /// Accepts pending connections, and returns their sockets along with those of idle clients that have no queued replies.
-    /// Doesn't call the owner, so it is safe during a script.
+    /// Accepts pending connections. Returns the accepted sockets, plus the sockets of idle clients that have no queued replies.
+    /// Doesn't call the `StateLoopOwner`, so this method is safe while a Redis script runs.
     func idleSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
         for listener in listeners {
             while clients.count + early.count < clientDescriptors - 64,
@@ -245,7 +245,8 @@ final class StateEventLoop: @unchecked Sendable {
             let count = mesh_epoll_ready(epoll, &ready, 128, timeout)
             runPostedWork()
             let found = ready.prefix(Int(max(0, count)))
-            // Read the sidecar's channel first, so that other replicas' messages are handled however many clients are ready.
+            // Read the sidecar's channel before the clients, so that messages from other replicas are handled even if many
+            // clients are ready.
             if count == 128 || found.contains(where: { $0.descriptor == sidecar }) {
                 owner?.readSidecarRequests()
             }
@@ -330,8 +331,8 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     private func read(_ connection: Connection) {
-        // Stop polling a connection only when unwanted input actually arrives. Most clients send nothing while they wait for a
-        // reply, so this saves an epoll call.
+        // Stop polling a connection only when input arrives that the owner doesn't want yet. Most clients send nothing while they
+        // wait for a reply, so not stopping earlier saves an epoll call.
         guard owner?.wantsInput(from: connection.client) == true else {
             return updateEpollInterest(connection)
         }
@@ -432,9 +433,9 @@ final class StateEventLoop: @unchecked Sendable {
         }
     }
 
-    /// Closes a connection and notifies the owner.
+    /// Closes a connection and notifies the `StateLoopOwner`.
     ///
-    /// - Parameter waited: the connection's share of `unsent`, if that differs from the size of its queue.
+    /// - Parameter waited: the number of bytes that `unsent` counts for this connection, if that differs from its queue's size.
     private func closeConnection(_ connection: Connection, unsentByteCount waited: Int? = nil) {
         unsent -= waited ?? connection.output.count
         connection.output = ChunkedByteQueue()

@@ -77,7 +77,7 @@ package final class StateDirectory {
                 if let refusal, ![EACCES, EROFS].contains(refusal.code) { throw refusal }
             }
         }
-        // Access errors for parent directories are tolerated, but not for the requested directory itself.
+        // The loop tolerates access errors for parent directories. Throw if such an error occurred for the requested directory itself.
         if let refusal { throw refusal }
     }
 

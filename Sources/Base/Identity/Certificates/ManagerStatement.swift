@@ -7,7 +7,7 @@ import Primitives
 
 package struct ManagerStatement: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
-        /// The host is a manager, and its root is trusted.
+        /// The host is admitted as a manager, and its root certificate is trusted.
         case admission = 1
         /// The host may take over as manager once no manager answers. Until then, its root has no authority.
         case standby = 2
@@ -23,7 +23,7 @@ package struct ManagerStatement: Hashable, Sendable {
     /// The name of the host that `root` belongs to, and the key id of that host's issuer (its certificate authority).
     package let host: String
     package let hostKeyID: [UInt8]
-    /// In a removal: the ids of the keys and of the statements that stay valid.
+    /// For a `removal` statement: the ids of the keys and manager statements that stay valid after the root is removed.
     package let kept: Set<[UInt8]>
     /// The key id of the root that signed this statement.
     package let signer: [UInt8]
@@ -100,8 +100,8 @@ package struct ManagerStatement: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The maximum size of a manager statement, chosen so that it fits into one record between nodes.
+    /// The maximum size of a manager statement, chosen so that a statement fits into one encrypted record of a session between nodes.
     package static let managerStatementBytesMaximum = 4_000
-    /// The maximum number of keys and statements that one removal can keep valid.
+    /// The maximum number of key ids and statement ids that a `removal` statement can list in `kept` as still valid.
     package static let managerKeptMaximum = 200
 }

@@ -36,7 +36,7 @@ extension SystemCalls {
             SystemCall("dup3", SYS_dup3, because: "log rotation"),
         ] + oldFiles
 
-    // The legacy calls that libc still uses on architectures that have them.
+    // Legacy system calls, which libc still uses on the architectures that provide them.
     #if arch(x86_64)
         private static let oldFiles: [SystemCall] = [
             SystemCall("open", SYS_open, because: "the resolver's modules"),

@@ -183,6 +183,6 @@ struct HostPortURL {
         return "\(authority):\(port)"
     }
 
-    /// The URL as a workload's name, with the port if the URL has one, such as `web.mesh:8080`.
+    /// The URL's host, read as a workload name, followed by the URL's port if there is one. Example: `web.mesh:8080`.
     var callee: String { authority }
 }

@@ -5,7 +5,8 @@ import Primitives
 package struct NetworkSettings: Hashable, Sendable {
     package enum VirtualAddressRangeSetting: Hashable, Sendable {
         case automatic
-        /// Use a private address range, even for a workload that has so far used the original range, 198.18.0.0/15.
+        /// Take the virtual IPs from a private address range, even if the workload has so far used mesh's original range,
+        /// 198.18.0.0/15.
         case `private`
         case range(VirtualAddressRange)
     }
@@ -13,8 +14,8 @@ package struct NetworkSettings: Hashable, Sendable {
     package var addresses = VirtualAddressRangeSetting.automatic
     /// Whether mDNS and SSDP are relayed.
     package var discovers = false
-    /// The last port of each range in `serves`, keyed by its first port. `serves` itself stores only the first port, so earlier
-    /// releases serve only that port.
+    /// Maps the first port of each port range in `serves` to the range's last port. `serves` itself stores only the first port,
+    /// so earlier releases serve only the first port.
     package var lastPorts: [ServicePort: UInt16] = [:]
 
     package init() {}

@@ -11,7 +11,7 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     /// Whether a segment before the end of the path is `*`.
     private let hasSegmentWildcard: Bool
 
-    /// Whether this rule uses syntax that builds up to commit fbf1f80b reject.
+    /// Whether this rule has a wildcard segment or an extension method. Versions of mesh up to commit fbf1f80b reject that syntax.
     package var needsExtendedHTTPSyntax: Bool {
         hasSegmentWildcard || method.map(RequestMethod.extensions.contains) == true
     }
@@ -53,8 +53,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
                 "can never match",
                 fix: "remove . and .. segments, #, control characters and invalid % escapes")
         }
-        // Reject a wildcard segment in a path that servers interpret differently. An escaped star (%2A), for example, would
-        // become a second wildcard in the normalized form.
+        // Reject a wildcard segment if servers would disagree on how to read the rule's path. For example, an escaped star (%2A)
+        // would become a second wildcard when the path is normalized.
         guard
             !hasSegmentWildcard
                 || !path.hasAmbiguousSegments && PathPattern.haveEqualWildcardCount(path.raw, path.normalized)

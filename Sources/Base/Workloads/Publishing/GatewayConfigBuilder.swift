@@ -7,9 +7,9 @@ package enum GatewayConfigBuilder {
     /// Returns the gateway's configuration, or nil if no port is published.
     ///
     /// - Parameters:
-    ///   - specs: the workloads' specs. If two claim one port, the older claim wins, and otherwise the first spec.
-    ///   - sites: the settings of workloads that may have sites. A site with an older claim keeps its port.
-    ///   - current: the gateway's current configuration. A workload that has a port in it wins against an equally old claim.
+    ///   - specs: the workloads' specs. If two specs claim the same port, the older claim wins. In a tie, the first spec wins.
+    ///   - sites: the settings of workloads that may have HTTPS sites. A site keeps its port if its claim is older than a spec's.
+    ///   - current: the gateway's current configuration. Among equally old claims, the workload that already has the port wins.
     package static func gatewayConfiguration(
         for specs: [WorkloadSpec], sites: [PlacementSettings] = [],
         current: WorkloadConfiguration?
@@ -45,7 +45,7 @@ package enum GatewayConfigBuilder {
         return gateway.publish.isEmpty ? nil : gateway
     }
 
-    /// Returns the spec with which a runner keeps the gateway running. No change to its configuration requires a restart.
+    /// Returns the spec that a runner uses to keep the gateway running. The gateway's configuration can change without a restart.
     package static func workloadSpec(forGateway gateway: WorkloadConfiguration) -> WorkloadSpec {
         func yamlList(_ key: String, _ entries: [String]) -> String {
             "\(key):\n" + entries.map { "  - \"\($0)\"\n" }.joined()
@@ -63,7 +63,7 @@ package enum GatewayConfigBuilder {
 }
 
 extension WorkloadSpec {
-    /// The spec's published ports, as `publish` entries of a gateway that forwards to this workload.
+    /// The spec's published ports, converted to `publish` entries for the gateway's config. Each entry forwards to this workload.
     package var gatewayPublications: [PortPublication] {
         published.map { publication in
             var line = publication
@@ -74,12 +74,13 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Allows `opener`, the workload that opens this workload's published ports, to call their target ports. Uses only config
-    /// keys that earlier releases know.
+    /// Allows the workload `opener` to connect to the target ports of `published`. `opener` is the workload that opens the host
+    /// ports for this workload. Uses only config keys that earlier releases know.
     package mutating func allowCalls(from opener: WorkloadName, for published: [PortPublication]) {
         let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
         if serves.isEmpty {
-            // With an empty `serves`, TCP ports are detected automatically, but UDP ports must be listed or covered by `any`.
+            // If `serves` is empty, TCP ports are detected automatically. UDP ports aren't, so `serves` must list them or contain
+            // `any`.
             if targets.contains(where: { $0.protocol == .udp }) {
                 serves = accepts.isEmpty ? targets : [.any]
             }

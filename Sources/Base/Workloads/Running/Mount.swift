@@ -9,7 +9,7 @@ package struct Mount: Hashable, Sendable {
         case data
         /// The content is stored on one home host, which it never leaves.
         case local
-        /// The content is data that stays on its home host until all hosts run a release that can move such mounts.
+        /// The content is data, but can't leave its home host until all hosts run a release that can move such mounts.
         case pinned
         /// All hosts see the same files at this path, so the workload can run wherever the path exists.
         case shared
@@ -47,7 +47,7 @@ package struct Mount: Hashable, Sendable {
         }
     }
 
-    /// The name of the program that has the mount; empty for the workload's first image.
+    /// The name of the program that uses this mount; empty if the mount belongs to the workload's first image.
     package var program: String
     package var source: Source
     package var target: String
@@ -55,8 +55,8 @@ package struct Mount: Hashable, Sendable {
     package var role = Role.data
     /// The name of the volume that holds the mount's data; empty for roles other than data.
     package var volume = ""
-    /// The mount's directory inside `volume`, with a leading slash; empty for the whole volume. For roles other than data, it is
-    /// the trailing part of the path that lies inside a writable bind mount.
+    /// For the role `data`: the mount's directory inside `volume`, with a leading slash, or empty for the whole volume. For other
+    /// roles: the trailing part of the host path that lies inside a writable bind mount.
     package var subpath = ""
     /// The host directory from which the data is initially taken; nil if there is none.
     package var origin: Origin?
@@ -72,10 +72,10 @@ package struct Mount: Hashable, Sendable {
 
     package var path: String? { if case .path(let path) = source { path } else { nil } }
     package var isNamed: Bool { if case .named = source { true } else { false } }
-    /// Whether the launcher must be told which volume backs this mount, because the config doesn't name one.
+    /// Whether this is a data mount for which the config names no volume. The launcher must then be told which volume to use.
     package var isBackedByImplicitVolume: Bool { role == .data && !isNamed }
-    /// The directory of the enclosing writable bind mount, if there is one. Symbolic links in this mount's path must not lead out
-    /// of that directory. Nil for data mounts, which are confined to their volume.
+    /// The host directory of the writable bind mount that contains this mount's path, if there is one. Symbolic links in the path
+    /// must not lead out of that directory. Nil for data mounts, which are confined to their volume.
     package var confiningDirectory: String? {
         guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
         return String(path.dropLast(subpath.count))
@@ -83,7 +83,8 @@ package struct Mount: Hashable, Sendable {
     /// Whether the mount pins its workload to one host.
     package var pinsWorkloadToHost: Bool { role == .local || role == .pinned }
 
-    /// Whether a deployment order must record the role explicitly. By default, a named volume is data, and a host path must exist.
+    /// Whether a deployment order must store this mount's role explicitly. Without a stored role, a named volume counts as
+    /// `data`, and a host path is required to exist.
     package var needsExplicitRole: Bool {
         switch role {
         case .data: !isNamed
@@ -146,7 +147,8 @@ extension Mount {
 }
 
 extension [Mount] {
-    /// The environment variable that tells `mesh-launch` which volumes or archives back the bind mounts and the images' volumes.
+    /// The environment variable that tells `mesh-launch` which volume or archive to use for each bind mount, and for each volume
+    /// that an image declares.
     package static let variableName = "MESH_MOUNTS"
 
     /// The environment entry for `mesh-launch`, as `NAME=value`; nil if the config already describes all mounts.
@@ -177,8 +179,8 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadSpec {
-    /// The volumes that hold users' data, and whose history is therefore tracked. Excludes the volumes that mesh generates from
-    /// secrets and configs, unless the workload mounts them as writable.
+    /// The volumes that hold users' data; mesh tracks the history of these volumes. A volume that mesh generates from secrets and
+    /// configs is included only if the workload mounts it as writable.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
             GeneratedVolume.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))

@@ -43,15 +43,15 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var checks: [ProgramHealthChecks] = []
     /// The number of instances, and the hosts on which they may run.
     @Boxed package var placement = PlacementSettings()
-    /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`: named volumes, and those that back other mounts
-    /// with data.
+    /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`. These are the named volumes, and the volumes that
+    /// store the data of other mounts.
     package var volumes: [String] = []
     /// The mounts whose roles can't be derived from the config (`Mount.needsExplicitRole`). They aren't part of the spec's version.
     package var mounts: [Mount] = []
     /// The host programs that the workload runs, as its config names them.
     package var programs: [String] = []
-    /// The files, directories and devices that the workload's host must have. Earlier releases treat a CDI device name as a file,
-    /// and so reject the workload.
+    /// The files, directories and devices that the workload's host must have. Earlier releases mistake a CDI (Container Device
+    /// Interface) name in this list for a file, and so reject the workload.
     package var paths: [String] = []
     package var hasHTTPPorts: Bool = false
     /// A path that can't exist, listed as a required path to encode `hasHTTPPorts`. Hosts of earlier releases decline the
@@ -64,38 +64,39 @@ package struct WorkloadSpec: Hashable, Sendable {
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
     /// The small files, such as secrets, that are embedded in the spec and mounted as volumes.
     package var files: [EmbeddedFile] = []
-    /// The config, compiled to its canonical form. With it, the host that runs the workload needn't start a process to compile
-    /// the config. Empty if that host must compile it.
+    /// The config, compiled to its canonical form, so that the workload's host needn't start a process to compile it. Empty if
+    /// the host must compile the config itself.
     package var compiled: [UInt8] = []
-    /// The stored value of `launchVersion`; nil in specs of earlier releases.
+    /// The stored `launchVersion`, which changes when a spec change needs a restart. Nil in specs of earlier releases.
     package var statedLaunchVersion: UInt64?
-    /// Whether the workload uses a private address range. False if an earlier release first applied the workload, which then
-    /// keeps its original range on every host. Not part of the spec's version.
+    /// Whether the workload's virtual IPs come from a private address range. False if the workload was first applied by an
+    /// earlier release; such a workload keeps its original range on every host. Not part of the spec's version.
     package var hasPrivateAddresses = false
-    /// The ports that each host's gateway opens for the workload. They are stored outside the config, and aren't part of the
-    /// spec's version.
+    /// The ports that each host's gateway opens for the workload. These ports are stored outside the config, and changing them
+    /// doesn't change the spec's version.
     package var published: [PortPublication] = []
     /// The labels for mesh's Docker API, each as `NAME=value`; empty in projects that don't use that API. They aren't part of the
     /// spec's version.
     package var labels: [String] = []
     /// The settings in the source file that have no effect, for `mesh check`. They aren't part of the spec's version.
     package var ignoredSettings: [ConfigurationError] = []
-    /// The settings for running as a job. This property and the next three aren't part of the spec's version.
+    /// The settings for running as a job. `job`, `appliedSource`, `imageOrigins` and `hasInit` aren't part of the spec's version.
     package var job = JobSettings()
     /// The archive of the files that were applied; nil in specs of earlier releases.
     package var appliedSource: AppliedFilesArchive?
-    /// The origin of each image, keyed by its full name. Images that an earlier release has pulled have none.
+    /// The architecture and registry details of each image, keyed by the image's full name. An image that was pulled by an
+    /// earlier release has no entry.
     package var imageOrigins: [String: MultiPlatformImageInfo] = [:]
     /// The config key `init`, for programs in images. Nil for a service that an earlier release created; such a service keeps
     /// running under an init process.
     package var hasInit: Bool?
-    /// How instances get their addresses; nil for a plain config, and for a service that an earlier release created. Not part of
-    /// the spec's version.
+    /// Whether instances share the workload's address or have their own. Nil for a plain config, and for a service that an
+    /// earlier release created. Not part of the spec's version.
     package var addressing: InstanceAddressing?
     /// The compose project that the service belongs to; nil for other workloads, and in specs of earlier releases. Not part of
     /// the spec's version.
     @Boxed package var composeOrigin: ComposeOrigin?
-    /// The user's files from which `files` were read. They aren't part of the spec's version.
+    /// The user's source files for the embedded files in `files`. Not part of the spec's version.
     package var fileOrigins: [EmbeddedFileSource] = []
 
     package var runsAsProcessOne: Bool { hasInit == false }

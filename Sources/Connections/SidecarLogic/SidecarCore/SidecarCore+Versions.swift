@@ -1,6 +1,6 @@
-// Traffic splits between a callee's versions, and version names such as `web.v--2.mesh`.
+// Traffic splits between the versions of a called workload, and DNS names for single versions, such as `web.v--2.mesh`.
 //
-// A version name resolves while an instance of that version is announced or connected. See +Subsets.
+// Such a name resolves while an instance of that version is announced or connected. See SidecarCore+Subsets.swift.
 
 import Identity
 import Primitives

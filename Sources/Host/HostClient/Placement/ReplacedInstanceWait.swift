@@ -11,10 +11,11 @@ import Workloads
 /// Decides how long a command waits for a workload's replaced instances to exit. The current time is passed in.
 struct ReplacedInstanceWait {
     enum Step: Equatable {
-        /// No live host has a replaced instance. `silentHosts` stopped responding before they reported their instance's exit.
+        /// No live host still has an old (replaced) instance. `silentHosts` are the hosts that stopped responding before they
+        /// reported the exit of their old instance.
         case done(silentHosts: [String])
         case wait
-        /// The wait continues, and has become long enough to be reported.
+        /// Keep waiting, and report the delay, because the wait has become long.
         case report(hosts: [String])
         case timedOut(hosts: [String])
     }
@@ -51,9 +52,9 @@ struct ReplacedInstanceWait {
 }
 
 extension DomainHosts {
-    /// Returns the outcome of a rollout whose new instances are running, or nil while a replaced instance may still serve callers.
+    /// Returns the outcome of a rollout whose new instances are running, or nil while an old instance may still serve callers.
     ///
-    /// - Parameter running: the instances that the order requires.
+    /// - Parameter running: the instances that the deployment order requires.
     func rolloutOutcome(
         of name: WorkloadName, running: [PlacedInstance], _ view: HostPlacer,
         _ wait: inout ReplacedInstanceWait?,
@@ -89,8 +90,8 @@ extension DomainHosts {
         }
     }
 
-    /// Returns the longest stop timeout of the current and the previous order. A replaced instance uses the timeout of its own
-    /// spec, unless the order overrides it.
+    /// Returns the longest stop timeout in the workload's current and previous deployment orders. An instance that is being
+    /// replaced uses the timeout of its own spec, unless the deployment order overrides that timeout.
     private func longestStopTimeout(of name: WorkloadName) throws(CommandError) -> MonotonicTime.Duration {
         let orders: [PlacementOrder?] = [
             try fetchAcceptedOrder(.order(name)), try fetchAcceptedOrder(.formerOrder(name)),

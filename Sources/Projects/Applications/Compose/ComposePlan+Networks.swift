@@ -14,7 +14,7 @@ extension ComposePlan {
         return entry.value["profiles"]?.items.compactMap(\.text) ?? []
     }
 
-    /// The services whose profiles aren't enabled, keyed by the networks in which `mesh run` may start them.
+    /// For each network, the member services whose profiles aren't enabled. `mesh run` may still start those services there.
     package var disabledServicesByNetwork: [String: [WorkloadName]] {
         var found: [String: [WorkloadName]] = [:]
         let declared = declaredNetworks

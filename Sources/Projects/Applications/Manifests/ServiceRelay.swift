@@ -23,7 +23,8 @@ struct ServiceRelay {
         return workload
     }
 
-    /// Restricts the relay to calling its callee. Makes the callee accept the relay on those of the relayed ports that it serves.
+    /// If `configuration` is the relay's, restricts the relay to calling `callee`. If it is the callee's, makes the callee accept
+    /// the relay on each relayed port that the callee serves.
     func grantAccess(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }

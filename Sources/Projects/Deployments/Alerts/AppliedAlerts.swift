@@ -39,7 +39,8 @@ package struct AppliedAlerts {
             (settings.receivers, settings.time) = (
                 receivers, max(WallTime.current(), settings.time + .milliseconds(1))
             )
-            // Contact the runner first, because it records its most recent client as the author of the change.
+            // Send the runner a request before writing the settings, because the runner records its most recent client as the
+            // author of the change.
             _ = try runner.listInstances()
             try KeyFiles.makeDirectory(paths.alertsDirectory)
             try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())

@@ -161,8 +161,8 @@ package struct ProjectOutline {
         }
     }
 
-    /// Returns the service with this name. If the project was selected by name, any valid name is accepted, because only the host
-    /// knows the project's services.
+    /// Returns the service with this name. If the user selected the project by its name, any valid service name is accepted,
+    /// because only the project's host knows which services exist.
     package func service(called name: String) -> Service? {
         let found: Service? = services.first {
             !$0.isOrphan && [$0.name, "\(namespace)/\(ProgramName.sanitized($0.name))"].contains(name)

@@ -8,9 +8,10 @@ import Workloads
 
 struct BackupKeyChoice {
     private let draft: PlanDraft
-    /// The specs that have backups: those being applied, those already deployed, and those that this plan has assigned a key.
+    /// The workload specs that have backups: specs being applied, specs already deployed, and specs that have got a backup key
+    /// during this `mesh apply`.
     private var others: [WorkloadSpec]
-    /// The keys that this plan stores, by their ids.
+    /// The backup keys that this `mesh apply` plans to store, by key id.
     private var planned: [String: String] = [:]
 
     init(applied: [WorkloadSpec], _ draft: PlanDraft) {

@@ -1,13 +1,15 @@
-// A domain's incidents, and which messages about them each alert receiver has been sent. Performs no I/O.
+// A domain's incidents, and the messages about them that were sent to each alert receiver. Performs no I/O.
 //
 // Theory of operation
 //
-//   Every manager host has a copy, and copies merge in any order: incidents are an observed-remove set, and everything else only
-//   grows. Each duty is held by one manager at a time. One duty is to open and close incidents, and there is one for sending to
-//   each receiver. A duty passes to another manager when its holder is lost or can't reach the receiver.
+// Every manager host has a copy of this ledger. Copies can merge in any order, because the incidents are an observed-remove set,
+// and everything else only grows. The work is divided into duties, each held by one manager at a time. Opening and closing
+// incidents is one duty, and sending to each receiver is another. A duty passes to another manager when its holder is lost or
+// can't reach the receiver.
 //
-//   A partitioned host considers all others lost. Without a majority, its incidents are unconfirmed. An unconfirmed incident that
-//   no receiver was notified of is dropped if the lost host turns out to have been running all along.
+// A partitioned host considers all other hosts lost. So an incident that a host opens without a majority of hosts is unconfirmed.
+// If the supposedly lost host turns out to have been running all along, an unconfirmed incident is dropped, unless a receiver was
+// already notified.
 
 import Primitives
 
@@ -21,7 +23,8 @@ package struct AlertIncident: Hashable, Sendable {
     /// The start time of the lost host's runner, if the incident is about a lost host and was opened without a majority of hosts.
     /// Otherwise nil.
     package var suspectedRunnerStart: UInt64?
-    /// The number of messages delivered, by receiver ID: 1 after the opening message, 2 after the closing one.
+    /// The number of messages about this incident that were delivered, by receiver ID: 1 after the message that the incident has
+    /// opened, and 2 after the message that it has closed.
     var told: [String: UInt64] = [:]
 
     package init(origin: String, number: UInt64, _ trouble: AlertCondition, since: WallTime) {
@@ -74,7 +77,8 @@ package struct AlertLedger: Hashable, Sendable {
     package private(set) var incidents: [AlertIncident] = []
     /// For each manager, the highest incident number that this copy of the ledger has seen.
     private var seen: [String: UInt64] = [:]
-    /// The manager responsible for sending to each receiver, by receiver ID. The key `reviewDuty` is for opening and closing incidents.
+    /// Maps each alert receiver's ID to the manager host that sends to that receiver. The special key `reviewDuty` maps to the
+    /// manager that opens and closes incidents.
     private var duties: [String: AlertTaskOwner] = [:]
     private static let reviewDuty = ""
 
@@ -181,7 +185,7 @@ package struct AlertLedger: Hashable, Sendable {
         incidents[index].told.merge([message.receiver.id: message.isEnd ? 2 : 1], uniquingKeysWith: max)
     }
 
-    /// After a failed delivery, passes the responsibility for that receiver to the next live manager.
+    /// After a failed delivery, makes the next live manager host responsible for sending to the message's receiver.
     package mutating func recordFailedDelivery(_ message: AlertMessage, _ view: DomainHealthSnapshot) {
         guard duties[message.receiver.id]?.host == view.host,
             let next = view.managers.first(where: { $0 > view.host }) ?? view.managers.first,

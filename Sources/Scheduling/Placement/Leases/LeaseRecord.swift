@@ -3,7 +3,8 @@
 import Primitives
 import Workloads
 
-/// A term of a failover lease: the home host that holds it, and the epoch of the deployment order that named that host.
+/// A term (period of ownership) of a failover lease. A term consists of the home host that holds the lease, and the epoch of the
+/// deployment order that made that host the home.
 package struct LeaseTerm: Hashable, Sendable {
     package var epoch: UInt64
     /// The name of the host that holds the lease, or empty before the first term.
@@ -39,7 +40,7 @@ package struct LeaseVoters: Hashable, Sendable {
 /// A host's durable state of one lease.
 package struct LeaseRecord: Hashable, Sendable {
     package let origin: TakeoverLeaseIdentity
-    /// The last term that this host has voted for.
+    /// The last lease term (holder and epoch) that this host has voted for.
     package var promise = LeaseTerm.none
     package var voters: LeaseVoters
 
@@ -58,7 +59,7 @@ package struct LeaseStatus: Hashable, Sendable {
     package var record: LeaseRecord
     /// Whether this host holds the lease.
     package var isHeld = false
-    /// The term whose holder this host hasn't heard from for `Limits.leaseWaitDuration`, if any.
+    /// The lease term that has lapsed, if any: this host hasn't heard from the term's holder for `Limits.leaseWaitDuration`.
     package var lapsed: LeaseTerm?
 
     package init(_ record: LeaseRecord) { self.record = record }
@@ -67,7 +68,8 @@ package struct LeaseStatus: Hashable, Sendable {
 package struct LeaseMessage: Hashable, Sendable {
     package enum Kind: UInt64, Sendable {
         case request = 0
-        /// A request from a home host that has been without its lease for a while. Unlike `request`, it doesn't postpone a takeover.
+        /// A lease request from a home host that has been without its lease for a while. Unlike `request`, a late request doesn't
+        /// postpone a takeover by another host.
         case lateRequest = 1
         case grant = 2
         case refusal = 3
@@ -79,9 +81,9 @@ package struct LeaseMessage: Hashable, Sendable {
     package var term: LeaseTerm
     /// The newest set of voters that the sender knows.
     package var voters: LeaseVoters
-    /// The ID of the holder's runner process, which distinguishes it from its predecessors. Answers echo it.
+    /// An ID that distinguishes the lease holder's runner process from earlier runners on that host. Replies repeat this ID.
     package var run: UInt64
-    /// The time at which the request was sent, by the holder's clock. Answers echo it.
+    /// The time at which the lease request was sent, by the lease holder's clock. Replies repeat this time.
     package var time: MonotonicTime
 }
 

@@ -50,8 +50,8 @@ final class HistoryRecorder {
         details: [String: String] = [:], at time: WallTime = WallTime.current(), count: UInt64 = 1
     ) {
         var entry = HistoryEntry(kind, "\(slot.workload)", text, output: output, details: details, at: time)
-        // Record instance 0 for an old instance that is being replaced, or for an overlapping scheduled run. Their internal
-        // numbers mean nothing to users.
+        // An instance that is being replaced, or an overlapping scheduled run, has an internal number that means nothing to
+        // users. Record such an instance as number 0.
         entry.instance = UInt64(slot.number) < Limits.instancesMaximum ? slot.number : 0
         entry.count = count
         files.add(entry)
@@ -230,7 +230,8 @@ final class HistoryRecorder {
             else { continue }
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
-                // If a previous runner started the launcher, assume that the exits so far are already recorded.
+                // If an earlier runner process started this launcher, assume that the program's exits so far are already in the
+                // history.
                 let known = programEnds[process]?[program.name] ?? (isChildProcess(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }

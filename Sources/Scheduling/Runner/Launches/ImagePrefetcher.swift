@@ -79,7 +79,7 @@ final class ImagePrefetcher {
         }
     }
 
-    /// Reaps the pull and schedules a retry, which `updateMissingImages` cancels if the images have arrived.
+    /// Reaps the `mesh image pull` process, and schedules a retry. `updateMissingImages` cancels the retry if the images have arrived.
     func handlePullExit(for name: WorkloadName) {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         ChildProcess.wait(for: process)

@@ -1,6 +1,7 @@
-// Keeps this host's gateway in sync with the published ports of all local and domain orders.
+// Keeps this host's gateway in sync with the ports that all deployment orders publish, both host-local and domain-wide ones.
 //
-// The runner issues a local deployment order for `mesh/gateway`, which is then supervised and reloaded like any other workload.
+// The runner issues a host-local deployment order for `mesh/gateway`. The gateway is then supervised and reloaded like any other
+// workload.
 
 import Glibc
 import Identity
@@ -67,7 +68,7 @@ final class GatewayReconciler {
         let wanted = GatewayConfigBuilder.gatewayConfiguration(
             for: standing.compactMap(\.spec) + ending.map(\.spec), sites: sites, current: current)
         guard wanted != current else { return }
-        // Neither the update nor the removal needs a successful disk write, so both work on a full disk.
+        // Updating or removing the gateway's deployment order needs no successful disk write, so both work on a full disk.
         if let wanted {
             return own.createLocalOrder(
                 GatewayConfigBuilder.workloadSpec(forGateway: wanted), isStopped: false, at: now)
@@ -105,7 +106,7 @@ final class GatewayReconciler {
 }
 
 extension LauncherFileLocator {
-    /// Returns whether the process is a gateway's launcher, which has no program, and its sidecar accepts requests.
+    /// Returns whether `process` is the launcher of a gateway (a sidecar without a program), and that sidecar accepts requests.
     func isGatewayAcceptingRequests(_ process: pid_t) -> Bool {
         guard let socket = instanceFilePath(MeshPaths.adminSocketName, of: process) else { return false }
         return access(socket, F_OK) == 0 && runningConfiguration(of: process)?.isGateway == true

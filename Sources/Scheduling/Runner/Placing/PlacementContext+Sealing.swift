@@ -11,10 +11,10 @@ import Workloads
 
 struct OrderEncryptionState {
     var sealing = OrderEncryptionLayer(seed: MultiRecipientEncryptor.randomSeed())
-    /// When keys, trust and the hosts of earlier releases are checked next.
+    /// The time of the next check of the keys, the trust settings, and the hosts that run earlier releases.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
-    /// The workload name patterns that each host was invited to run, as far as is known. Used to find the hosts that can only be
-    /// lease witnesses.
+    /// For each host, the name patterns of the workloads that its invitation lets it run, as far as this host knows. Used to find
+    /// the hosts that can only be witnesses (voters without data) for a lease.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
     fileprivate var keys: [String: OrderDecryptionKey] = [:]
@@ -23,8 +23,8 @@ struct OrderEncryptionState {
 }
 
 extension PlacementContext {
-    /// Dequeues the pending writes, and encrypts the orders among them. Orders stay queued until the store has been read and
-    /// their recipients are known.
+    /// Dequeues the pending writes to the domain's store, and encrypts those that are deployment orders. An order stays queued
+    /// until the store has been read and the order's recipients are known.
     func takeEncryptedStoreWrites() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isConnected == true
         let updates =
@@ -107,8 +107,8 @@ extension PlacementContext {
             }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
-                // Resend the status only if it has encrypted parts. Otherwise, every host would resend its status each time a
-                // host joins.
+                // The recipients have changed, but resend the host status only if it has encrypted parts. Otherwise, every host
+                // would resend its status each time a host joins.
                 if sealedStatus != placer.hostStatus.encoded() { placer.incrementStatusNumber() }
                 isOutdated = true
             }

@@ -44,7 +44,7 @@ struct LocalPsEntries {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // List unassigned instances only for the local scope, because `WaitingWorkload` reports those of the domain.
+            // List unassigned instances only for host-local workloads. `WaitingWorkload` reports them for domain-wide workloads.
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }

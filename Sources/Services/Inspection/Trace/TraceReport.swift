@@ -31,8 +31,8 @@ package struct TraceReport {
             "flow \(trace.id): \(flow.workloadOrAddress(ofEnd: "src")) -> \(flow.workloadOrAddress(ofEnd: "dst")) \(port)"
     }
 
-    /// The summary of both ends: the identities, listed once, and the addresses and verdict that each end recorded. Mismatched
-    /// identities are reported among the differences.
+    /// A summary of the flow's two ends: the source and destination identities, listed once, then the addresses and verdict that
+    /// each end recorded. If the ends disagree on an identity, the list of differences reports that.
     private var endsSummary: String {
         guard let any = trace.latestEntry(.caller) ?? trace.latestEntry(.callee) else { return "" }
         var facts = Table(["", ""])

@@ -1,4 +1,5 @@
-// This host's knowledge of a service's backup destination: whether a repository was created there, and which services share it.
+// Describes a service's backup destination, as far as this host knows: whether a repository was created there, and which services
+// share the destination.
 
 import AgentLogic
 import HostClient
@@ -25,8 +26,8 @@ struct BackupDestination {
         }.sorted { $0.title < $1.title }
     }
 
-    /// The records of this host's volumes that were backed up to the destination. For a `host:` destination, only those of the
-    /// same namespace, because each namespace has its own repository there.
+    /// The records of this host's volumes that were backed up to the destination. A `host:` destination has a separate repository
+    /// for each namespace, so only volumes in the same namespace count there.
     private var backedUpVolumeRecords: [VolumeRecord] {
         VolumeRecords(paths: paths).all.filter { record in
             !record.isCopy && record.backups.resetUnlessMatching(settings).hasRepository
@@ -104,8 +105,8 @@ struct BackupDestination {
 }
 
 extension VolumeRecord.BackupStatus {
-    /// Stands in for the id of a repository that has backups but no recorded id, as after backups by an earlier release on
-    /// another host.
+    /// A placeholder id for a repository that has backups but no recorded id. This happens, for example, if another host made the
+    /// backups with an earlier release.
     static let unknownRepository = "unknown"
 
     var hasRepository: Bool { time != 0 || !repository.isEmpty }

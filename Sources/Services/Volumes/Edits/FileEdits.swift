@@ -1,4 +1,5 @@
-// The user's changes to a bind mount's directory, as sent to the volume's home host, and the rule that detects conflicts.
+// The user's edits to the files in a bind mount's directory, in the form in which they are sent to the volume's home host. Also
+// defines when an edit conflicts with a change that the service made.
 
 import Primitives
 
@@ -14,13 +15,13 @@ struct FileEdits: Equatable {
         var content: [UInt8] = []
     }
 
-    /// The maximum number of removed files. If the user removes more, the removals count as a cleanup of the unused directory,
-    /// and aren't applied to the volume.
+    /// The maximum number of file removals that are applied to the volume. If the user removes more files, mesh assumes a cleanup
+    /// of the unused directory, and doesn't apply the removals.
     private static let removalsMaximum: Int = 20
 
     /// The edits in order of application: removals first, and each directory before its new files.
     var edits: [Edit] = []
-    /// See `FileListing.usedAt`.
+    /// A lower bound for the time when a program last used the directory. See `FileListing.usedAt`.
     var usedAt: Int = 0
     /// Whether this is a dry run, in which the home host only checks for conflicts.
     var isTrial: Bool = true
@@ -51,7 +52,8 @@ struct FileEdits: Equatable {
         }
     }
 
-    /// Creates a dry run that reports each of `paths` as blocked if the home host has a different version.
+    /// Creates a dry run that compares `paths` with the home host's files. A path is reported as blocked if the home host's
+    /// version differs from the one in `current`.
     init(comparing paths: [String], in current: [String: FileState]) {
         edits = paths.sorted().map { Edit(path: $0, before: current[$0], after: current[$0]) }
     }
@@ -99,7 +101,7 @@ struct FileEdits: Equatable {
 
 /// The home host's response to `FileEdits`. If any edit is blocked, nothing was written.
 struct EditReview: Equatable {
-    /// The files that the service has changed too.
+    /// The files that both the user and the service have changed.
     var conflicts: [String] = []
     var databases: [String] = []
     var openFiles: [String] = []

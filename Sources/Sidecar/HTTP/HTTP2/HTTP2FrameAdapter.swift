@@ -37,7 +37,7 @@ struct HTTP2FrameAdapter {
     private var suffix: ByteBuffer?
     private var hasSettings: Bool = false
     private var lastStream: UInt32 = 0
-    /// The streams that the server has recently ended, in two generations so that old entries expire.
+    /// The IDs of the streams that the server has recently ended. When `new` is full, it replaces `old`, so that old IDs expire.
     private var ended: (new: Set<UInt32>, old: Set<UInt32>) = ([], [])
     /// The dummy stream to which the current header block is redirected. The block can't be dropped, because it may update
     /// HPACK's table.
@@ -107,7 +107,8 @@ struct HTTP2FrameAdapter {
         case .reset: isDropping = isServer && stream > lastStream
         case .ping where isServer:
             (isDropping, flags) = (flags & Self.acknowledgement != 0, Self.acknowledgement)
-        // Drop SETTINGS acknowledgements: SwiftNIO has already received a synthetic one, and doesn't know about later settings.
+        // Drop the peer's SETTINGS acknowledgements. SwiftNIO has already received an acknowledgement that this adapter inserted,
+        // and doesn't know about later settings.
         case .settings where flags & Self.acknowledgement != 0: isDropping = true
         case .settings where remaining <= Self.payloadBytesMaximum:
             // The last value of a setting wins. 3 is MAX_CONCURRENT_STREAMS, and 5 is MAX_FRAME_SIZE.

@@ -33,7 +33,7 @@ package struct RequestParser {
     package var arguments: ContiguousArray<ByteString> = []
 
     private var buffer: [UInt8] = []
-    /// The offset of the next byte to read, and the offset up to which a line ending has been searched for.
+    /// `position` is the offset of the next byte to read. `looked` is the offset that the search for a line ending has reached.
     private var position = 0
     private var looked = 0
     /// The number of arguments of the current request that remain to be read.
@@ -43,7 +43,7 @@ package struct RequestParser {
     private var requestBytes = 0
     /// The separate buffer of a long argument that is being read, including its trailing CR LF.
     private var long: [UInt8]?
-    /// The last request's first word. The next request usually begins with the same word, and shares its buffer.
+    /// The command name of the last request. The next request usually has the same name, and then reuses this buffer.
     private var word = ByteString.empty
 
     package init() {}

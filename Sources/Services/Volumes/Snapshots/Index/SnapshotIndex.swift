@@ -1,8 +1,8 @@
-// A snapshot's table of contents: the names, owners and block hashes of all files in a set of volumes. Unpacking, and hosts that
-// run 0.2.0, need this unpaged form; a store saves it as a `PagedIndex`.
+// A snapshot's table of contents: the names, owners and block hashes of all files in a set of volumes. A snapshot store saves the
+// index in pages (`PagedIndex`). This unpaged form is needed to unpack a snapshot, and by hosts that run release 0.2.0.
 //
-// An index may come from another host, so the decoder accepts only a valid tree: each name is a single path component, and its
-// parent directory appears earlier in the index.
+// An index may come from another host, so the decoder accepts only a valid tree: each entry's name is a single path component,
+// and the entry's parent directory appears earlier in the index.
 
 import Glibc
 import Identity

@@ -43,7 +43,7 @@ struct KeyHashRange: Hashable, Comparable, Sendable {
 
 /// A copy of a store, indexed so that the hash of any key range can be computed quickly.
 struct KeyRangeHashIndex: Sendable {
-    /// A range of at most this many keys is sent rather than compared further.
+    /// If a differing key range has at most this many keys, the keys are transferred, and the range isn't split further.
     static let takenMaximum = 8
 
     @Boxed private(set) var store: ReplicatedStore
@@ -130,7 +130,7 @@ struct KeyRangeComparison: Sendable {
         prepareNextRound()
     }
 
-    /// Whether every range question has been answered.
+    /// Whether the peer has answered every query about a key range's hash.
     var isFinished: Bool { asked.isEmpty }
 
     private mutating func prepareNextRound() {

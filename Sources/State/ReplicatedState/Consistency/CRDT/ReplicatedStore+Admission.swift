@@ -1,4 +1,5 @@
-// Decides which replicas and changes are accepted after some replicas have left: see ReplicatedStore+Seal.swift.
+// Decides which replicas and changes this store accepts once some replicas have left.
+// ReplicatedStore+Seal.swift explains how a departed replica is sealed, retired and forgotten.
 
 extension ReplicatedStore {
     /// Returns whether this store has retired the replica and has since dropped its id.
@@ -49,7 +50,8 @@ extension ReplicatedStore {
     private mutating func registerReplicas(_ digest: GossipMessage.Digest) throws(DeltaApplicationError) {
         guard registerReplica(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
-            // Skip a replica that this store has forgotten: its id is unknown here, but the change that sealed it was seen.
+            // Skip a replica that this store has forgotten. Such a replica's id is unknown here, but this store has seen its seal
+            // (the change that records its last change).
             if let seal = digest.seals.first(where: { $0.replica == entry.replica }),
                 replicas.position(of: seal.replica) == nil, hasSeen(seal.by)
             {
@@ -76,7 +78,8 @@ extension ReplicatedStore {
         return standings[by.replica].isRetired || version.covers(replicas.globalDot(by))
     }
 
-    /// Returns whether this store has all of the replica's changes, because the replica was sealed, retired or forgotten.
+    /// Returns whether the replica has left and this store has all of its changes. That is so once the replica is sealed, retired
+    /// or forgotten.
     func hasAllChanges(of replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else { return isForgotten(replica) }
         switch standings[position] {
@@ -125,7 +128,7 @@ extension ReplicatedStore {
                 if hasSeen(Dot(head.replicas[by.replica], by.counter)) {
                     wasSeen = true
                 } else if agreed < counter {
-                    // The replica has changes beyond its seal, and those changes are new to this store.
+                    // The replica made more changes than its seal records, and the extra changes are new to this store.
                     wasSeen = wasSeen || time <= horizon
                     counter = agreed
                 }
@@ -145,7 +148,7 @@ extension ReplicatedStore {
         for (index, position) in positions.enumerated() where head.standings[index] != .free {
             theirs[position] = head.seen[index]
         }
-        // The sender has seen all changes of the replicas that it has forgotten.
+        // If the sender has forgotten a replica (dropped its id), the sender had seen all of that replica's changes.
         for (row, index) in positions.enumerated()
         where head.standings[row].wasForgottenEarlier && standings[index].isRetired {
             theirs[index] = max(theirs[index], seen[index])
@@ -155,13 +158,14 @@ extension ReplicatedStore {
             case .sealed(let by, _, _):
                 if isCovered(byCounters: theirs, dot: by) { theirs[index] = seen[index] }
             case .retired(let time):
-                // Check the sender's horizon (its cutoff for forgotten replicas). Having seen a later seal doesn't prove that the
-                // sender has these changes, because two groups of replicas may have sealed independently.
+                // Use the sender's horizon (its cutoff time for forgotten replicas) to tell whether it has this replica's
+                // changes. That the sender saw a later seal is no proof, because two groups of replicas may have sealed
+                // independently.
                 if head.horizon >= time || head.hasForgotten(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
             case .live, .left:
-                // Handle only this replica here; `compareSeals` decides for the others.
+                // Handle only the local replica (index 0) here. `compareSeals` decides for the other replicas.
                 if index == 0, head.hasForgotten(replica) { theirs[index] = seen[index] }
             case .free: break
             }
@@ -196,8 +200,8 @@ extension ReplicatedStore {
         removed.formUnion(head.removed)
         for (index, name) in replicas.names.enumerated() where !positions.contains(index) && index != 0 {
             guard standings[index].hasContext else { continue }
-            // Retire an epoch that the sender has forgotten. All replicas had seen that epoch's changes, even if this replica
-            // lost that knowledge in a crash.
+            // If the sender has forgotten this epoch of a replica, retire the epoch here. All replicas had seen that epoch's
+            // changes, even if the local replica lost its record of that fact in a crash.
             if head.hasForgotten(name) { markReplicaAsRetired(at: index, sealTime: HybridTimestamp(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }

@@ -1,29 +1,30 @@
-// Seals and forgets replicas that have left, so that metadata doesn't grow with their number. A seal is a change that records the
-// agreed last change of a departed replica.
+// Seals and forgets replicas that have left, so that metadata doesn't grow with the number of departed replicas. A seal is a
+// change that records the agreed last change of a departed replica.
 //
 // Theory of operation
 //
-//   A replica has left once a later epoch of it is known, or it was removed (`removeReplica`). A store that knows this accepts the
-//   replica's changes only through replicas that already had them, and reports that in its digests, with the counter that it has
-//   seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`markReplicaAsLeft`). Once every live replica has
-//   reported the same counter, none can get more changes: the first to do so would need another that already had more. Then the
-//   live replica with the lowest id writes a seal, which is a change like any other.
+// A replica has left once a later epoch of it is known, or it was removed (`removeReplica`). A store that knows of the departure
+// accepts the replica's changes only through replicas that already had them. The store's digests report the departure, with the
+// last change counter that the store has seen (`closed`). Deltas that still wait for dependencies don't count, and are dropped
+// (`markReplicaAsLeft`). Once every live replica has reported the same counter, none can get more changes, because it would have
+// to get them from a replica that already had more. Then the live replica with the lowest id writes a seal, which is a change
+// like any other.
 //
-//   A replica writes a first change as soon as it meets another (`begin`), so that it is in the others' logs and they wait for
-//   it, even if it writes nothing else.
+// A replica writes a first change as soon as it meets another replica (`begin`). The new replica is then in the others' logs, and
+// they wait for it, even if it writes nothing else.
 //
-//   Seeing the seal implies seeing all changes of the sealed replica, because the seal depends on them. Once every live replica
-//   is known to have seen the seal, the sealed replica is retired: its counter leaves the version vectors, and its id is dropped
-//   when no cell has a dot of it. A latecomer, such as a replica set back by a power failure, may not have seen the seal; so a
-//   delta still states how much of a retired replica its origin had seen, if that is new.
+// Seeing the seal implies seeing all changes of the sealed replica, because the seal depends on them. Once every live replica is
+// known to have seen the seal, the sealed replica is retired: its counter leaves the version vectors. Its id is dropped
+// (forgotten) when no cell holds one of its dots (change ids). A latecomer, such as a replica set back by a power failure, may
+// not have seen the seal. So a delta still states how many changes of a retired replica its author had seen, if that is new.
 //
-//   A replica that has shut down cleanly has left too, and may return (ReplicatedStore+Absence.swift). So its latest id is
-//   retained, and meanwhile so are the latest ids of others, because it may refer to them.
+// A replica that has shut down cleanly has left too, and may return (ReplicatedStore+Absence.swift). So its latest id is
+// retained. While it is absent, the latest ids of other replicas are retained too, because it may refer to them.
 //
-//   A forgotten id must not return as a new one, because its old deltas would be joined again. If a later epoch of the replica is
-//   known, the last forgotten epoch is stored with it (`forgotten`). For replicas that are gone altogether, only the time of the
-//   latest such seal is stored (`horizon`): an unknown replica that hasn't seen a seal of that time may only bring changes that
-//   it has written itself since.
+// A forgotten id must not return as a new one, because its old deltas would be merged again. If a later epoch of the replica is
+// known, the last forgotten epoch is stored with that epoch (`forgotten`). For replicas that are gone altogether, only the time
+// of their latest seal is stored (`horizon`). An unknown replica that hasn't seen a seal of that time may only bring changes that
+// it has written itself since.
 
 import Primitives
 
@@ -58,9 +59,9 @@ struct ReplicaSeal: Hashable, Sendable {
 extension ReplicatedStore {
     func isLive(replicaAt index: Int) -> Bool { standings[index] == .live }
 
-    /// Removes a replica permanently, because its directory no longer exists. If it returns anyway, it is rejected.
+    /// Permanently removes a replica whose data directory no longer exists. If the replica returns anyway, it is rejected.
     ///
-    /// - Returns: whether any epoch of the replica was known.
+    /// - Returns: whether this store knew the replica, in any epoch.
     @discardableResult
     package mutating func removeReplica(withHash hash: UInt64) -> Bool {
         var isKnown = false
@@ -72,7 +73,8 @@ extension ReplicatedStore {
         return isKnown
     }
 
-    /// Marks as left every epoch that has a known successor, and every epoch of a removed replica that became known after the removal.
+    /// Marks a replica's epoch as having left if a later epoch of that replica is known. Also marks each epoch of a removed
+    /// replica that this store learned of after the removal.
     mutating func markSupersededEpochs() {
         for index in standings.indices.dropFirst() where isLive(replicaAt: index) {
             let name = replicas.names[index]
@@ -104,7 +106,7 @@ extension ReplicatedStore {
         return closed.sorted { $0.replica < $1.replica }
     }
 
-    /// The seals that not every live replica is known to have seen.
+    /// The seals (records of a departed replica's last change) that some live replica may not have seen yet.
     var unacknowledgedSeals: [ReplicaSeal] {
         var seals: [ReplicaSeal] = []
         for (index, standing) in standings.enumerated() {
@@ -127,7 +129,7 @@ extension ReplicatedStore {
             if closing.isRemoved { removeReplica(withHash: closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
-        // Also record the peer's counters for replicas of which this store has no changes.
+        // If this store has no changes from some replica, also record the peer's change counter for that replica.
         for entry in version.entries {
             guard let other = replicas.position(of: entry.replica), seen[other] == 0 else { continue }
             closings[position]?[other] = entry.counter
@@ -175,8 +177,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Extends a replica's causal context by the seals that it has seen. Seeing a seal implies seeing all changes of the sealed
-    /// replica, although later deltas don't state that.
+    /// Adds the changes of sealed replicas to the causal context of `replica`, for each seal that `replica` has seen. Seeing a
+    /// seal implies seeing all changes of the sealed replica, although later deltas don't state that.
     mutating func extendCausalContextBySeals(of replica: Int) {
         var hasMore = true
         while hasMore {
@@ -225,7 +227,7 @@ extension ReplicatedStore {
                 continue
             }
             markReplicaAsRetired(at: index, sealTime: time)
-            // Start over, because the newly retired replica may itself have sealed another.
+            // Start over, because the newly retired replica may have written the seal of another replica.
             return retireReplicasSealedByRetired()
         }
     }
@@ -234,9 +236,9 @@ extension ReplicatedStore {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
-    /// Retires a replica whose changes all live replicas have seen, and raises the live replicas' causal contexts to include
-    /// those changes. The contexts of departed replicas aren't raised, because their deltas that are still in flight may have
-    /// seen less.
+    /// Retires a replica whose changes all live replicas have seen, and adds those changes to each live replica's causal context.
+    /// Departed replicas' contexts stay unchanged, because their deltas that are still in flight may predate some of those
+    /// changes.
     private mutating func retireReplica(at index: Int, sealTime time: HybridTimestamp) {
         markReplicaAsRetired(at: index, sealTime: time)
         for other in contexts.indices where isLive(replicaAt: other) {
@@ -265,11 +267,12 @@ extension ReplicatedStore {
                 forgetReplica(at: index, sealTime: time)
             }
         }
-        // Remember how many retired replicas remain, because another full scan is worthwhile only after several more are retired.
+        // Remember how many retired replicas are still in use. Scanning the whole store again is worthwhile only after several
+        // more replicas are retired.
         retiredInUse = standings.count { $0.isRetired }
     }
 
-    /// Returns whether every live peer has reported that it has no changes of the replica.
+    /// Returns whether every live peer has reported having no changes from the replica at `index`.
     private func hasNoChangesAtPeers(replicaAt index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(replicaAt: other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false

@@ -31,7 +31,8 @@ extension Keyspace {
         var count = 0
         for index in 2..<arguments.count {
             let isNew = object.add(arguments[index], limits: settings)
-            // Record an existing member too, since another replica may be removing it concurrently.
+            // Replicate the addition even if the member already exists, because another replica may be removing that member
+            // concurrently.
             if isNew || settings.hasReplicas { record(.addMember(mutationKey(key), arguments[index])) }
             if isNew { count += 1 }
         }

@@ -80,7 +80,7 @@ extension StateServer {
         waiting.append(client.id)
     }
 
-    /// Runs the requests of the clients in `woken`, which the current event has unblocked, and then resets the current client.
+    /// Runs the pending requests of the clients that the current event has unblocked (`woken`). Afterwards no client is current.
     mutating func processWokenClients() {
         if keyspace.isTracked { sendInvalidations() }
         // This loop terminates, because a client that is woken again has consumed some of its input.
@@ -273,8 +273,8 @@ extension StateServer {
         if isRefused { throw .noMemory }
     }
 
-    /// Throws if the command isn't available under the state's consistency. Also applies the `conditional` policy to commands
-    /// that are atomic only on this replica.
+    /// Throws if the store's `consistency` setting doesn't support the command. Under eventual consistency, a conditional write
+    /// is atomic only on this replica, so the `conditional` setting then allows it, warns about it or denies it.
     private mutating func checkConsistencyAllows(_ command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
             throw RedisError(
@@ -312,7 +312,8 @@ extension StateServer {
 
     /// Runs a command that has passed all checks.
     mutating func executeCommand(_ command: RedisCommand) {
-        // The command usually repeats, and skipping the assignment avoids reference counting.
+        // Assign only if the command has changed. The command is usually the same as the last one, and an assignment costs
+        // reference counting.
         if keyspace.command !== command { keyspace.command = command }
         if current.lastCommand !== command { current.lastCommand = command }
         let start = tick
