@@ -41,7 +41,7 @@ struct LaunchPreparation {
         return configuration.withoutRelayProgram
     }
 
-    /// The name of the local trust domain, or nil if it is unknown or no flag needs it.
+    /// The name of the local trust domain. Nil if the name is unknown, or if no command-line flag mentions a trust domain.
     private var localTrustDomain: String? {
         guard arguments.overrides.includesTrustDomain else { return nil }
         let bundle = FileBytes.read(Directories.paths(for: account).trustBundleFile)
@@ -129,8 +129,9 @@ struct LaunchPreparation {
 
     private var isManaged: Bool { Directories.environmentVariable(MeshPaths.instanceNumberName) != nil }
 
-    /// Returns whether an image's program should run as PID 1. A runner requests this with an environment variable. Runners of
-    /// earlier releases don't set it, so their workloads run under init.
+    /// Returns whether an image's program should run as PID 1 instead of under an init process. For a managed workload, the
+    /// runner requests PID 1 with an environment variable. Runners of earlier releases don't set the variable, so their workloads
+    /// use init.
     private func runsAsPID1(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
             ? Directories.environmentVariable(MeshPaths.processOneName) != nil
@@ -143,11 +144,12 @@ struct LaunchPreparation {
         let paths: MeshPaths
         let identity: IDMappingPlan
         let address: WorkloadAddresses
-        /// The executable's digests, if root computed them before switching to another user.
+        /// The executable's hashes, if the launcher computed them as root before switching to the workload's user.
         var digest: GrantedExecutable?
     }
 
-    /// Determines the workload's owner. Starts the node, and starts the sidecar as soon as its user is known.
+    /// Determines the Unix account that the workload runs as. Also starts the node, and starts the sidecar as soon as the
+    /// sidecar's user is known.
     private func resolveOwner(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
         _ executable: OpenExecutable, _ instance: InstanceID, _ system: MeshPaths
@@ -194,8 +196,8 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IDMappingPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
-        // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway gets one so that the runner's
-        // user can inspect the process.
+        // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway (one that the runner starts)
+        // still gets a user namespace, so that the runner's user can inspect the gateway's process.
         try earlyLaunch.startSidecar(
             in: try InstanceDirectory(instance, in: paths), try programs.meshExecutablePath("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
@@ -227,7 +229,7 @@ struct LaunchPreparation {
         return prepared
     }
 
-    /// Returns the programs that have their own image, except the one that provides the workload's main image.
+    /// Returns the programs that have their own image. Omits the primary program, whose image is the workload's main image.
     private static func programsWithOwnImage(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
         configuration.programs.filter { $0.hasImage && $0 != configuration.primaryProgram }
     }
@@ -279,8 +281,8 @@ struct LaunchPreparation {
             try Directories.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: variable)
         }
-        // Create these directories so that they are masked; otherwise the program could create them itself. Failure is ignored,
-        // because on a read-only file system the program can't create them either.
+        // Create the config and cache directories so that they can be masked (hidden); otherwise the program could create them
+        // itself. Ignore a failure, because on a read-only file system the program can't create them either.
         for directory in [paths.config, paths.cache] {
             try? Directories.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
@@ -403,7 +405,7 @@ extension LaunchPlan {
     ) throws(LaunchFailure) {
         var image = prepared.image
         try image.rejectMaskedVolumes(masks)
-        // All programs share the workload's ID mapping.
+        // All programs share the workload's ID mapping, so that mapping decides whether this program is limited to a single ID.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
             ProgramWithImage(
@@ -415,7 +417,7 @@ extension LaunchPlan {
     /// Adds bind mounts that show the instance's own resolv.conf and hosts files in /etc, and one for the notification relay.
     fileprivate mutating func addResolverFileMounts() {
         for name in ["resolv.conf", "hosts"] {
-            // If the entry is a symlink, mount over the link itself, so that its target may change or be replaced.
+            // If the file in /etc is a symlink, mount over the symlink itself, so that the symlink's target may change or be replaced.
             let entry: String = MaskPlan.resolvingParentSymlinks("/etc/" + name)
             let target: String = MaskPlan.resolvingSymlinks(entry)
             for path in masks.hides(target) ? [entry, target] : [entry] {

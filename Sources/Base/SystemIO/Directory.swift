@@ -33,8 +33,8 @@ package enum Directory {
     private static func createSingleDirectory(_ path: String, mode: mode_t) throws(FileError) -> Bool {
         if mkdir(path, mode) == 0 { return true }
         let code: Int32 = errno
-        // Also accept a path that exists despite another error, because some file systems report a write error before they look
-        // up the name.
+        // If mkdir fails with an error other than EEXIST, still check whether the path exists. Some file systems report a write
+        // error before they look up the name.
         guard code == EEXIST || access(path, F_OK) == 0 else { throw FileError(path, call: "mkdir", code) }
         return false
     }

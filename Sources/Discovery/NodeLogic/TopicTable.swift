@@ -2,16 +2,16 @@
 //
 // Theory of operation
 //
-//   A client is a connection. A sidecar registers one instance on it: its announcements, and a tombstone that the node publishes
-//   as soon as the sidecar's process exits. A closed connection alone doesn't publish the tombstone, because the sidecar may be
-//   alive and reconnect. The I/O layer therefore reports both events: `disconnected` when the connection closes, and
-//   `processEnded` when its process exits.
+//   A client is a local connection to the node. Over its connection, a sidecar registers one instance: the instance's
+//   announcements, and a tombstone (a notice that the instance is gone). The node publishes the tombstone as soon as the
+//   sidecar's process exits. A closed connection isn't enough, because the sidecar may be alive and reconnect. The I/O layer
+//   therefore reports both events: `disconnected` when the connection closes, and `processEnded` when the process exits.
 //
-//   Subscribers immediately receive the stored announcements, and then each change, as the original bytes. An announcement's
-//   certificate chain is sent before it, once per client.
+//   Subscribers immediately receive the stored announcements, and then each change, as the original bytes. Each client is sent a
+//   certificate chain once, before the announcement that needs it.
 //
 //   If a process has exited and its instance hasn't registered again after `Limits.instanceReturnDelay`, the I/O layer is
-//   notified, and removes the instance's directory if its launcher has exited too.
+//   notified. That layer removes the instance's directory if the instance's launcher has exited too.
 //
 //   Files: AnnouncementStore (the verified announcements), TopicTable+Registration, TopicTable+Topics,
 //   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
@@ -47,7 +47,8 @@ package struct TopicTable: Sendable {
         case saved([SavedInstanceRecord])
         /// Restores a saved signed policy. Sent after `trust`, once for each policy in force.
         case savedPolicy([UInt8])
-        /// Events of a connection to another host's node: it was established and authenticated, delivered a message, or closed.
+        /// A connection to another host's node was established and authenticated. The next two cases report that such a
+        /// connection has delivered a message, or has closed.
         case neighbourCame(Neighbour, host: String? = nil)
         case neighbourSaid(Neighbour, NodeMessage)
         case neighbourLeft(Neighbour)
@@ -65,10 +66,10 @@ package struct TopicTable: Sendable {
         case hostIsSilent(String)
         /// Restores the known hosts that a previous node process saved. Sent after `trust`.
         case savedHosts([UInt8])
-        /// The endpoints at which peers reach this host's sidecars through this node; empty if there are none.
+        /// Sets the endpoints of this node through which peers can reach this host's sidecars; empty if there are none.
         case reachable([Endpoint])
-        /// Sets the relays for callers that can't connect to this host. `detours` are the hosts through which local sidecars may
-        /// call unreachable hosts, and `isOpen` is whether other hosts can connect to this one.
+        /// Sets the relays for callers that can't connect to this host. `detours` are the relays that local sidecars may use to
+        /// call unreachable hosts. `isOpen` is whether other hosts can connect to this host.
         case relays([Endpoint], detours: [Endpoint] = [], isOpen: Bool = false)
         /// Sets this host's zone as given in the config file.
         case zone(Zone?)
@@ -79,43 +80,45 @@ package struct TopicTable: Sendable {
 
     package enum Effect: Hashable, Sendable {
         case send(Client, NodeMessage)
-        /// Append this encoded `SavedInstanceRecord` to the file for the next node process. The write completes before any later
-        /// `send`.
+        /// Append this encoded `SavedInstanceRecord` to the file that the node reads after a restart. The write completes before
+        /// any later `send` effect.
         case persist([UInt8])
         /// Persist the policies that the table holds, because this signed policy has been added to them.
         case persistPolicy([UInt8])
-        /// The instance has registered, or registered again: retain its directory, and watch its launcher process.
+        /// The instance has registered, or registered again. Keep the instance's directory, and watch its launcher process.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
         /// The instance has exited and hasn't registered again. Remove the instance's directory once its launcher has exited.
         case instanceLeft(InstanceID, directory: String)
         case tell(Neighbour, NodeMessage)
-        /// Replace this neighbour with another, and avoid it for a while.
+        /// Connect to another node instead of this neighbour, and avoid this neighbour for a while.
         case replace(Neighbour, because: String)
         /// Close a guest's connection, after giving the guest time to read the messages sent to it.
         case dismiss(Neighbour, because: String)
-        /// Announce this host again, with these as the topics that it listens to.
+        /// Publish a new announcement of this host, with this filter as the set of topics that the host listens to.
         case listen(HostTopicFilter)
-        /// Probe whether the named host accepts a connection at any of these endpoints.
+        /// Test whether the host with this name accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
         /// Announce this host again with a new list of unreachable hosts. The bytes are the concatenated IDs of each unreachable
         /// host's latest announcement.
         case miss([UInt8])
         /// Persist this encoded list of known hosts.
         case persistHosts([UInt8])
-        /// Persist the zone from this host's labels, for the next node process.
+        /// Save the zone that this host's labels specify, so that the node can restore it after a restart.
         case persistZone(Zone?)
         /// Test whether the neighbour can be reached at this port, as it has requested.
         case probe(Neighbour, port: UInt16)
-        /// Issuer renewal: a neighbour requests a new issuer certificate from the root, or this host has received its renewed
-        /// certificate.
+        /// A neighbour asks the root for a new issuer certificate. The next case, `takeIssuer`, means that this host has received
+        /// its own renewed issuer certificate.
         case renewIssuer(Neighbour, request: [UInt8])
         case takeIssuer([UInt8])
-        /// The neighbour reports whether it reached this host's port, and the endpoint at which it sees this host.
+        /// The neighbour has probed this host's port. `isReached` is whether it could connect, and `seenAt` is this host's
+        /// endpoint as the neighbour sees it.
         case wasProbed(Neighbour, isReached: Bool, seenAt: Endpoint?)
-        /// Register this instance's static key, so that the node can recognize callers' first handshake messages and pass their
-        /// connections on.
+        /// Register the instance's static public key. With the key, the node can recognize callers' first handshake messages for
+        /// that instance, and pass on those callers' connections.
         case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
-        /// When a callee connects back with this ID, hand the connection to this client.
+        /// This client waits for a callee to connect back with this callback ID. When the callee does, hand the connection to the
+        /// client.
         case awaits(Client, CallbackID)
         /// `relay`: the neighbour asks this node to relay connections to the listed callees. `isRelay`: the neighbour reports
         /// whether it relays connections for this node.
@@ -128,7 +131,7 @@ package struct TopicTable: Sendable {
         case passOn(CallbackID, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)
-        /// Allow a host to join with this secret, and then answer this client. The duration is nil for a guest token.
+        /// Allow a host or guest to join with this secret, and then reply to this client. The duration is nil for a guest token.
         case invite(
             Client, InvitationSecret, for: MonotonicTime.Duration?, addresses: [JoinToken.Address] = [])
         case stop
@@ -162,7 +165,7 @@ package struct TopicTable: Sendable {
         var guests: [[UInt8]: KnownGuest] = [:]
         /// Whether the remote host has accepted this node as its guest. Used only on guest nodes.
         var hasAccepted: Bool = false
-        /// Rate limits on the neighbour's requests for updates, and on its comparisons of inventories.
+        /// Rate limits on how often the neighbour requests updates, and on how often it compares its stored updates with this node's.
         var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
         var compared = TokenBucket(
             burst: Limits.updatesComparedBurst, perSecond: Limits.updatesComparedPerSecond)
@@ -348,7 +351,8 @@ package struct TopicTable: Sendable {
 
     var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
 
-    /// Returns the encoded records of all instances that have a tombstone, to replace the file of appended records.
+    /// Returns an encoded `SavedInstanceRecord` for each instance that has a tombstone. The result replaces the contents of the
+    /// file to which such records are appended.
     package func encodedInstanceRecords(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : SavedInstanceRecord(instance, memory, at: now).encoded()
@@ -387,7 +391,7 @@ package struct TopicTable: Sendable {
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now, effects: inout [Effect]
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
-        // Forget the seen update ids, because updates that were rejected may be valid under the new bundle.
+        // Forget which updates were already seen, because an update that was rejected may be valid under the new trust bundle.
         updates.forgetSeenUpdates()
         updatePolicyTrust(bundle)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }

@@ -20,14 +20,14 @@ package enum DHTLimits {
     static let nearest = 8
     /// The maximum number of concurrent queries in one search.
     static let questionsAtOnce = 4
-    /// The time after which an unanswered query no longer delays the search's next query.
+    /// How long a search waits for the answer to a query before the search sends its next query anyway.
     static let timeout = MonotonicTime.Duration.seconds(1)
     static let answerTimeout = MonotonicTime.Duration.seconds(4)
     static let questionsOfSearchMaximum = 128
     static let questionsToUnboundMaximum = 48
     static let candidatesMaximum = 256
     static let searchesMaximum = 8
-    /// The maximum number of bootstrap nodes, at which a search begins if no node is known.
+    /// The maximum number of bootstrap nodes. A search begins at these nodes if no other DHT node is known.
     package static let entriesMaximum = 64
     static let knownNodesMaximum = 512
 

@@ -10,7 +10,7 @@ package struct DualStackDHTClient: Sendable {
 
     private var nodes: [DHTNode]
     private var isIPv4: [Bool]
-    /// The outcomes of searches that have ended in only one address family so far.
+    /// The outcome of each search that has ended in IPv4 or IPv6, but not yet in the other address family.
     private var halves: [DHTKey: DHTNode.SearchOutcome] = [:]
 
     /// Creates one DHT node for each address family.

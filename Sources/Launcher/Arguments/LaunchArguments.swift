@@ -24,7 +24,7 @@ package struct LaunchArguments: Equatable, Sendable {
     /// Whether an image's program runs as a child of an init process, instead of as PID 1.
     package var hasInit = false
     package var logsToStandardError = false
-    /// Whether `mesh forward` passes the sockets of the published ports over standard input.
+    /// Whether the launcher runs for `mesh forward`, which sends it the published ports' sockets over standard input.
     package var forwards = false
     /// The words after `--`; empty to run the config file's command.
     package var command: [String] = []

@@ -1,6 +1,6 @@
 // Implements `mesh-launch --inside-ids --only DIRECTORY COMMAND …`, which runs a program that unpacks an untrusted archive. The
-// program can write only to that directory, whatever links the archive contains. A preceding `--no-devices` also prevents it from
-// creating device nodes, which gives root the restriction that a user namespace imposes on other users.
+// program can write only to DIRECTORY, whatever links the archive contains. With a preceding `--no-devices`, the program also
+// can't create device nodes. That option restricts root in the way that a user namespace restricts other users.
 
 import CLinuxShims
 import Glibc

@@ -14,7 +14,7 @@ struct LinkCountLockTracker {
     /// The time at which each delayed name may appear in the workload's view.
     private var waiting: [SystemText: MonotonicTime] = [:]
     private var formerlyWaiting: [SystemText: MonotonicTime] = [:]
-    /// The names that are bind-mounted instead of hard-linked, to preserve their link count.
+    /// The names of the files that are bind-mounted into the workload's /run. A hard link would change their link count.
     var mounted: Set<SystemText> = []
 
     /// How long to wait before hard-linking a new file. A rename by another workload briefly gives a file two names, and the
@@ -34,14 +34,15 @@ struct LinkCountLockTracker {
 
     func hasSeveralNames(_ inode: UInt64) -> Bool { shared.contains(inode) }
 
-    /// Returns whether to hard-link or bind-mount `file` into the view, or to wait.
+    /// Returns whether to hard-link or bind-mount `file` into the view (the workload's /run), or to wait.
     ///
-    /// - Parameter file: a regular host file that the view doesn't show correctly yet.
+    /// - Parameter file: a regular file in the host's /run that the view doesn't show correctly yet.
     mutating func importStrategy(for name: SystemText, _ file: RunFileStatus, at now: MonotonicTime)
         -> ImportStrategy
     {
         let isShared: Bool = hasSeveralNames(file.inode)
-        // A file with one name in /run but a higher link count is already linked into some view, so there is no need to wait.
+        // If a file has one name in the host's /run but a link count above one, some workload's /run already has a hard link to
+        // the file. So there is no need to wait.
         guard isShared || file.linkCount == 1 else { return .link }
         let due: MonotonicTime = formerlyWaiting[name] ?? now + LinkCountLockTracker.delay
         guard now < due else { return isShared ? .mount : .link }

@@ -7,9 +7,9 @@ import Workloads
 package enum ResolverFiles {
     /// Returns the workload's resolv.conf, which keeps the host's search list and options.
     ///
-    /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers use the
-    /// timeout for all attempts together, and a callee may need most of it. A short name is queried as is before the search list
-    /// is applied, because it may be a workload's name.
+    /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers apply the
+    /// timeout to all attempts together, and resolving a callee may take most of that time. A short name may be a workload's
+    /// name, so it is queried unchanged before the search list is applied.
     package static func resolvConf(host file: [UInt8], range: VirtualAddressRange = .original) -> String {
         let kept = splitIntoWordsByLine(file).filter {
             ["search", "domain", "options", "sortlist"].contains($0[0])
@@ -20,10 +20,10 @@ package enum ResolverFiles {
             .map { $0 + "\n" }.joined()
     }
 
-    /// Returns an `options` line with timeouts long enough for the host's resolver, even if only its last name server responds.
+    /// Returns an `options` line with timeouts long enough for the host's resolver, even if only the host's last name server responds.
     ///
-    /// musl reads the first `timeout` on a line, as the total for all attempts. glibc and Go read the last, as the timeout for
-    /// each of the five attempts.
+    /// The line has two `timeout` values. musl reads the first, as the total for all attempts. glibc and Go read the last, as the
+    /// timeout for each of the five attempts.
     private static func timeoutOptions(host file: [UInt8]) -> String {
         let options: [String] = splitIntoWordsByLine(file).filter { $0[0] == "options" }.flatMap { $0 }
         func optionValue(_ prefix: String) -> Int? {

@@ -40,7 +40,8 @@ extension MaskPlan {
                 let mask = directories.first(where: { MaskPlan.containsPath($0, path) })
             else { continue }
             let given = binds.first { MaskPlan.containsPath($0.target, path) }
-            // Skip an agent in a directory that is listed under `sockets`, because that host directory is mounted unchanged.
+            // Skip an agent whose socket is in a directory that the config lists under `sockets`. The workload sees that host
+            // directory unchanged.
             if let given, given.target != path { continue }
             if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
             agents.append(
@@ -51,7 +52,8 @@ extension MaskPlan {
 
 /// The dummy sockets on which init listens in place of the SSH and GPG agents that are hidden from the workload.
 struct DummyAgentSockets {
-    /// The hidden agents, keyed by listening socket, each with a descriptor of the socket's directory.
+    /// The SSH and GPG agents that are hidden from the workload, keyed by the dummy socket that listens in each agent's place.
+    /// `directory` is a descriptor of the socket's directory.
     private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
 
     var listeners: [Int32] { Array(waiting.keys) }
@@ -82,7 +84,8 @@ struct DummyAgentSockets {
         StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "
                 + "to let it use your keys, add --socket \(agent.socket)")
-        // Unlink relative to the saved directory, because init is now in a mount namespace where the path is the real agent's socket.
+        // Unlink the dummy socket through the saved directory descriptor. In init's current mount namespace, the full path leads
+        // to the real agent's socket.
         unlinkat(directory, String(agent.socket.dropFirst(Directory.parent(of: agent.socket).count + 1)), 0)
         close(directory)
         close(listener)

@@ -4,16 +4,16 @@
 //
 //   first: EarlyLaunch ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
 //
-//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and
-//   receives the same messages and descriptors as the first. The backoff doubles from 10 ms to 1 s, and
-//   resets once a sidecar has been stable. Restarts are unlimited.
+//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and receives the same
+//   messages and descriptors as the first sidecar. The backoff doubles from 10 ms to 1 s, and resets once a sidecar has been
+//   stable. Restarts are unlimited.
 //
-//   The new sidecar may be from another release, so it first reports its protocol level. A sidecar that
-//   reports none is from an early release, and gets that release's protocol.
+//   The new sidecar may be from another release, so it first reports its protocol level (version). A sidecar that reports no
+//   level is from an early release, and the launcher uses that release's protocol with it.
 //
-//   After a handover, the old gateway runs alongside the new one until its last client disconnects. Callees
-//   keep one session per instance ID, so the new gateway gets a new ID. The first half of the ID, which names
-//   the directory, is unchanged.
+//   When a gateway (the sidecar for published ports) hands over to a new one, the old gateway keeps running until its last client
+//   disconnects. Callees keep one session per instance ID, so the new gateway gets a new ID. The first half of the ID, which
+//   names the instance's directory, is unchanged.
 
 import CLinuxShims
 import Glibc
@@ -59,7 +59,8 @@ struct SidecarSupervisor {
     /// The sidecar's instance ID after a handover; nil while it uses the original ID.
     private var instance: InstanceID?
 
-    /// Starts supervising the first sidecar. `log` is the sidecars' log file, or nil to use the launcher's streams.
+    /// Starts supervising the workload's initial sidecar. `log` is the log file for that sidecar and its replacements, or nil if
+    /// they log to the launcher's standard streams.
     init(plan: LaunchPlan, first: InitialSidecarProcess, log: Int32?, digest: GrantedExecutable?) {
         self.plan = plan
         processID = first.processID
@@ -137,8 +138,8 @@ struct SidecarSupervisor {
     mutating func startGatewayHandover(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
-        // Forget the children instead of killing them, because the old gateway still needs its HTTP process. That process exits
-        // when its channel closes.
+        // Forget the old gateway's child processes instead of killing them, because that gateway still needs its HTTP process.
+        // The HTTP process exits when its channel closes.
         children = SidecarChildren()
         control = -1
         var bytes = plan.instance.bytes
@@ -210,8 +211,8 @@ struct SidecarSupervisor {
         control = own
         Descriptors.makeNonBlocking(control)
         sendStartMessage()
-        // If sockets are retained, first wait for the sidecar's protocol level. A sidecar that can't adopt the sockets would fail
-        // to bind its own while they are open.
+        // If the launcher holds sockets of the previous sidecar, first wait for the new sidecar's protocol level. A sidecar that
+        // can't adopt these sockets would fail to bind new ones while the launcher keeps them open.
         if retained.isEmpty {
             resendStateToSidecar()
         } else {
@@ -219,7 +220,7 @@ struct SidecarSupervisor {
         }
     }
 
-    /// Sends a restarted sidecar the retained sockets, the network and the workload's process ID.
+    /// Sends a restarted sidecar the sockets retained from the previous sidecar, the network setup and the workload's process ID.
     private mutating func resendStateToSidecar() {
         protocolLevelDeadline = nil
         if protocolLevel >= LaunchProtocolLevel.keeping { retained.forEachSocket { send(.kept($0), [$1]) } }
@@ -260,7 +261,7 @@ struct SidecarSupervisor {
                 StackProcessInterface.subcommand, network.message.datapath.rawValue, own.description,
             ]
             childDescriptors = [descriptors[0], tap]
-            // Stop the old stack first, so that it can't re-enable the TAP offloads.
+            // Kill the old user-space network stack first, so that it can't re-enable the TAP device's offloads.
             children.killAll(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptProcessInterface.subcommand]
@@ -284,8 +285,8 @@ struct SidecarSupervisor {
         return true
     }
 
-    /// Makes the TAP device persistent, so that the kernel destroys it asynchronously with its namespace.
-    /// Otherwise the launcher's exit would block for about 30 ms.
+    /// Makes the TAP device persistent, so that the kernel destroys the device asynchronously, together with its network
+    /// namespace. Otherwise destroying the device would block the launcher's exit for about 30 ms.
     func persistTAP() {
         guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
         mesh_keep_tap(tap)

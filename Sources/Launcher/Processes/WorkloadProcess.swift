@@ -10,7 +10,7 @@ struct WorkloadProcess {
     @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
     let channel: Int32
-    /// A pipe that yields a byte once init has written the ID maps of this process's user namespace.
+    /// A pipe from the init process. Init sends one byte after it has written the ID maps of this process's user namespace.
     let mapped: Int32
     let start: Int32
 

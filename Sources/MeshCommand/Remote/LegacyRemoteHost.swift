@@ -105,7 +105,8 @@ struct LegacyRemoteHost {
         }
     }
 
-    /// Verifies that the local files match the applied version, because release 0.3.0 runs a service as it was last applied.
+    /// Throws unless the local files match the version that was last applied on the remote host. Release 0.3.0 runs a service as
+    /// it was last applied.
     ///
     /// - Returns: the workload to run.
     func requireUnchangedWorkload() throws -> WorkloadName {

@@ -17,7 +17,7 @@ package struct ImportedProgram: Hashable, Sendable {
     package var restart = WorkloadSpec.RestartPolicy.always
     package var timeout = Limits.endingDuration
     package var preparation = PreLaunchSetup()
-    /// Keys of mesh's own config with their values, in file order.
+    /// The mesh config settings (keys and values) for the program, in the order of the source file.
     package var settings: [MeshConfigSetting] = []
     /// Notes about the lines that mesh can't apply as written.
     package var notes: [FileNote] = []

@@ -17,12 +17,12 @@ package enum WaitReason: Hashable, Sendable {
         case waits(isStuck: Bool)
         /// No live host runs the dependency or can accept it.
         case lost
-        /// The dependency's instance, or nil until it is assigned.
+        /// The dependency's instance; nil until an instance is assigned to a host.
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
     case need(StartDependency, DependencyState)
-    /// An instance of the new version has yet to prove stable.
+    /// The rollout waits until this instance of the new version has proved stable.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(DisruptionBudgetWait)
 
@@ -57,12 +57,13 @@ package struct RolloutProgress: Sendable {
 }
 
 extension HostPlacer {
-    /// Returns the rollout progress. In domain scope, an instance counts once it is ready, and one that exits is retried on other
-    /// hosts. In host scope, an instance counts once it runs, and its first exit is a failure.
+    /// Returns the progress of a workload's rollout. If `scope` is the domain, an instance counts as running once it is ready,
+    /// and an instance that exits is retried on other hosts. If `scope` is one host, an instance counts once it runs, and its
+    /// first exit is a failure.
     ///
     /// - Parameters:
     ///   - isChange: whether at least one instance must have proved stable.
-    ///   - awaitsHealth: whether readiness is also required in host scope.
+    ///   - awaitsHealth: whether an instance must also be ready if `scope` is one host.
     package func rolloutProgress(
         of name: WorkloadName, in scope: OrderScope, requiresStableInstance isChange: Bool = false,
         awaitsHealth: Bool = false
@@ -112,14 +113,14 @@ extension HostPlacer {
         }.filter { !wanted.contains($0) }
     }
 
-    /// Whether an instance has shown that the newest version works.
+    /// Returns whether any instance of the workload's newest version has proved stable.
     package func isNewestVersionProvenStable(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.hasProvedStable }
     }
 
-    /// Returns false if the workload has just failed, and nil if it started too recently to know. Returns true otherwise,
-    /// including when nothing is starting or the workload is waiting.
+    /// Returns whether the workload stays up: false if it has just failed, and nil if it started too recently to tell. Returns
+    /// true in all other cases, including when no instance is starting or the workload is waiting.
     package func isStayingUpIfKnown(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
         let progress: RolloutProgress = rolloutProgress(of: name, in: scope)
         guard let spec = specs[name], !isNewestVersionProvenStable(name), progress.former.isEmpty,
@@ -180,7 +181,7 @@ extension HostPlacer {
         func hasRefusal(_ kind: HostStatus.Refusal.Kind) -> Bool {
             answers.contains { $0.refusal?.kind == kind }
         }
-        // An instance stays on its previous version if its host can't run the new one.
+        // An instance keeps running the previous version if its host can't run the new version.
         let stale =
             specs[name].map { spec in instances(of: spec).filter { $0.claim.version != spec.version } } ?? []
         let isUnprepared = answers.contains { answer in
@@ -193,7 +194,8 @@ extension HostPlacer {
         return !isTried && !answers.contains(where: \.isCandidate)
     }
 
-    /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for this one, to detect cycles.
+    /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for `spec`, and is used to
+    /// detect cycles.
     private func dependencyWaitReason(
         of spec: SchedulingSpec, in scope: OrderScope, dependents before: Set<WorkloadName>
     )

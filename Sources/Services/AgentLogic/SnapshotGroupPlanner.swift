@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Services that share a volume form one inseparable part. Parts are joined by a group key in their orders, because all hosts
-//   must agree on a group, including those that can't decrypt its orders. The planner writes the keys, and a manager's agent
-//   corrects them after a move, an upgrade or a change of hosts.
+//   Services that share a volume form one inseparable part. Parts with the same group key in their deployment orders form a
+//   group. The key is needed because all hosts must agree on the groups, including hosts that can't decrypt those deployment
+//   orders. The planner writes the keys, and a manager's agent corrects them after a move, an upgrade or a change of hosts.
 
 import Identity
 import Placement
@@ -78,8 +78,9 @@ package struct SnapshotGroupPlanner {
         return found
     }
 
-    /// Returns a part's backup repository and key ID. Only parts that agree on both are grouped, so that each service's backups
-    /// can still be opened with the key that the user chose for it.
+    /// Returns the backup repository and key ID of a part (services that share volumes). Parts are grouped only if they have the
+    /// same repository and key, so that each service's backups can still be opened with the key that the user chose for that
+    /// service.
     private static func backupDestination(of part: VolumeGroup) -> [String]? {
         part.backups.first.map { [$0.repository, $0.usedKeyID] }
     }
@@ -148,7 +149,8 @@ extension DomainVolumeView {
             return [group]
         }
         let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
-        // Also count blocked volumes that have a copy, because the home host's records are lost with its disk.
+        // Also count a volume that has a copy and is blocked from starting on its home host. The home host's volume records are
+        // lost if its disk is lost.
         let needed: [String] = group.volumes.filter { volume in
             statuses.contains { $0.details.volumeRecord(of: volume) != nil }
                 || atHome[volume]?.hold != nil

@@ -5,8 +5,9 @@
 //   save the current release ─► dependencies ─► trial ─► install ─► trial ─► node ─► each sidecar ─► runner
 //   └────────────── a failure changes nothing ──────┘   └────────── a failure rolls back ───────────────┘
 //
-//   The rollback runs all its steps even after one has failed, so that as much as possible runs again. It restores the
-//   executables before the package, because apt's lock may be held for minutes, while a lease lasts seconds.
+//   A trial is a test run of the executables. The rollback continues even after one of its steps has failed, so that as much as
+//   possible is running again. The rollback restores the executables before the package, because apt's lock may be held for
+//   minutes, while a lease (an expiring permission to run) lasts seconds.
 
 package struct UpgradeController<Failure: Error> {
     package enum Daemon: Sendable, CaseIterable { case node, runner }
@@ -14,9 +15,10 @@ package struct UpgradeController<Failure: Error> {
     package enum Step: Hashable, Sendable {
         case keepFormer
         case addDependencies
-        /// Test-runs the new executables from where they are unpacked, isolated from the host's workloads.
+        /// Test-runs the new executables in the directory where they were unpacked, isolated from the host's workloads.
         case tryNext
-        /// Test-runs the previous executables in the same way. If they fail too, the failed trial says nothing about the new release.
+        /// Test-runs the previous executables in the same way as `tryNext`. If they fail too, the failure of `tryNext` says
+        /// nothing about the new release.
         case tryFormer
         case install
         case tryInstalled
@@ -28,7 +30,7 @@ package struct UpgradeController<Failure: Error> {
         case restoreExecutables
         /// Starts the daemon unless it is running.
         case start(Daemon)
-        /// Kills a new sidecar that hangs at startup, so that the previous one can start.
+        /// Kills a sidecar of the new release that hangs at startup, so that the previous release's sidecar can start.
         case reviveSidecar(Int)
         case restorePackage
     }
@@ -37,8 +39,8 @@ package struct UpgradeController<Failure: Error> {
         let outdated: Set<Daemon>
         let leads: [Bool]
 
-        /// - Parameter leads: for each outdated sidecar, in the order of replacement, whether it is the leader of a strongly
-        ///   consistent state.
+        /// - Parameter leads: one flag for each outdated sidecar, in the order in which they are replaced. A flag is true if that
+        ///   sidecar is the leader of a strongly consistent state.
         package init(outdated: Set<Daemon>, leads: [Bool]) {
             self.outdated = outdated
             self.leads = leads
@@ -67,7 +69,7 @@ package struct UpgradeController<Failure: Error> {
     /// The result of the upgrade if no further step fails.
     package private(set) var end = UpgradeResult.upgraded(leadersLeft: 0)
 
-    /// - Parameter running: the daemons that were running before the upgrade, and so must run after it.
+    /// - Parameter running: the daemons that were running before the upgrade. These daemons must also be running afterwards.
     package init(source: Source, running: Set<Daemon>, takesLeaders: Bool) {
         self.source = source
         self.running = Daemon.allCases.filter(running.contains)

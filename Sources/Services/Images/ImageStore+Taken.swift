@@ -1,5 +1,6 @@
-// Tracks images that were imported from Docker for a service. Each stays pinned to its service, because another image of that
-// name might be unable to read the service's data. The next pull, build or import of the name removes the pin.
+// Tracks images that were imported from Docker for a service. The service stays pinned to the imported image, because another
+// image with the same name might be unable to read the service's data. The next pull, build or import of that image name removes
+// the pin.
 
 import HostClient
 import HostSupport
@@ -11,7 +12,7 @@ extension ImageStore {
     /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
     func dockerImportsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".taken" }
 
-    /// Returns the digests of the images imported from Docker, keyed by service name.
+    /// Returns, for each service, the digest of the image called `name` that was imported from Docker for that service.
     func dockerImportDigests(of name: ImageName) -> [String: String] {
         let rows: [[Substring]] = (FileBytes.readText(dockerImportsFile(name)) ?? "").split(separator: "\n")
             .map {

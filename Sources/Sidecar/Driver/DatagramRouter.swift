@@ -176,9 +176,10 @@ final class DatagramRouter: UDPAssociationOwner {
         link.attachStream(stream, permit: permit, handler: association)
     }
 
-    /// Delivers the association's datagrams through the TAP device if a socket can't, and returns whether the TAP is used. With
-    /// `slirp`, a socket in the workload's namespace can't send from an address that the program also connects to, or from a port
-    /// that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
+    /// Routes the association's datagrams through the TAP device if a socket can't deliver them. Returns whether the TAP is used.
+    ///
+    /// With the `slirp` datapath, a socket in the workload's namespace can't send from an address that the program also connects
+    /// to, or from a port that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
     private func deliverThroughTAP(_ association: InboundUDPAssociation, _ routes: WorkloadRoutes) -> Bool {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,

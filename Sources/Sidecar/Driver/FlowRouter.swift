@@ -16,7 +16,7 @@ private struct PendingInboundFlow {
     var link: LinkID
     var stream: StreamID
     var permit: FlowPermit
-    /// Whether the calling workload's sidecar passes the connection's socket to this sidecar instead of forwarding the bytes.
+    /// Whether the caller's sidecar passes this sidecar the connection's socket, instead of forwarding the connection's bytes.
     var lendsSocket: Bool
 }
 
@@ -35,7 +35,7 @@ final class FlowRouter: FlowOwner {
     private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
     /// The number of inbound flows that use a socket passed by the calling workload's sidecar.
     private var borrowedCount = 0
-    /// The flows that the HTTP process has opened to callee instances for load-balanced connections. They use no descriptor.
+    /// The flows from the HTTP process to callee instances, which serve load-balanced connections. These flows use no file descriptor.
     private var upstreams: Set<FlowHandle> = []
     /// The number of sockets that are still delivering the remaining data of a closed flow.
     private(set) var closingCount = 0
@@ -187,8 +187,9 @@ final class FlowRouter: FlowOwner {
         connector.start()
     }
 
-    /// Tells peers when this sidecar stops or resumes accepting passed sockets. It stops at three quarters of the descriptor
-    /// budget, to leave room for flows that need only one descriptor, and resumes below half.
+    /// Tells peers when this sidecar stops or resumes accepting sockets that they pass to it. The sidecar stops when three
+    /// quarters of its file descriptor budget are in use, to leave room for flows that need only one descriptor, and resumes
+    /// below half.
     private func updateSocketPassing() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
@@ -244,7 +245,7 @@ final class FlowRouter: FlowOwner {
     private func attach(_ flow: any WorkloadFlow, _ delivery: PendingInboundFlow, _ link: PeerLink) {
         flows[flow.handle] = flow
         driver.submit(.delivered(flow.handle))
-        // The stream's buffered bytes are delivered during `attach`.
+        // Attach the flow first, because `link.attachStream` delivers the stream's buffered bytes before it returns.
         flow.attachToStream(link, delivery.stream)
         link.attachStream(delivery.stream, permit: delivery.permit, handler: flow)
     }
@@ -264,7 +265,8 @@ final class FlowRouter: FlowOwner {
         driver.submit(.deliveryFailed(id, .limit))
     }
 
-    /// Attaches an accepted connection to its stream, for a flow whose socket the peer's sidecar has passed or is about to pass.
+    /// Attaches a connection that the workload has accepted to the flow's stream. Used when the caller's sidecar has passed, or
+    /// is about to pass, the caller's socket to this sidecar.
     private func attachSplicedFlow(
         _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink
     ) {
@@ -303,7 +305,8 @@ final class FlowRouter: FlowOwner {
     }
 
     func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) {
-        // A load-balanced connection needs no permit check, because the flows to the callee's instances have already checked its data.
+        // A load-balanced connection needs no authorization check here, because its data was already checked by the flows to the
+        // callee's instances.
         if driver.http?.balanced.contains(flow) == true { return socket.start() }
         guard let subject = driver.core.authorizationContext(of: flow) else { return socket.abort() }
         closingCount += 1
@@ -366,8 +369,8 @@ final class FlowRouter: FlowOwner {
     }
 }
 
-/// A stream handler that ignores all events, used while a flow is offered to a callee instance. The link reports the offer's
-/// outcome to the core.
+/// A stream handler that ignores all events. Used while a callee instance hasn't yet accepted or refused an offered flow.
+/// `PeerLink` reports the instance's answer to `SidecarCore`.
 private final class NoOpStreamHandler: LocalStreamHandler {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}

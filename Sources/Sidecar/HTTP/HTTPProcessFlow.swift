@@ -1,7 +1,7 @@
 // A flow whose local end is the HTTP process instead of a socket.
 //
-// Each side gets flow-control credit only when the other has room. As in `FlowSocket`, a reset is delivered after the data that
-// preceded it.
+// The peer and the HTTP process each get flow-control credit only when the other has room for more data. As in `FlowSocket`, a
+// reset is delivered after the data that preceded the reset.
 
 import Identity
 import NIOCore
@@ -102,7 +102,8 @@ final class HTTPProcessFlow: ConnectionFlow {
     private func resetAfterPendingData() {
         guard !isOver else { return }
         let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
-        // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
+        // While the flow has no connection to a peer, keep waiting past the deadline. `SidecarCore` has its own timeout for
+        // finding a callee.
         if left > 0, link == nil || resetDeadline?.checkExpiry(remainingWork: left, at: now) == nil,
             let pause = resetDeadline?.nextCheckDelay(at: now)
         {

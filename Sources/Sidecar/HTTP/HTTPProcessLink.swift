@@ -67,7 +67,8 @@ final class HTTPProcessLink: StreamLink {
         stream.consumed = 0
     }
 
-    // These `StreamLink` requirements are trivial, because the channel delivers all frames in order and carries no datagrams.
+    // These `StreamLink` requirements are trivial, because the channel to the HTTP process delivers all frames in order and
+    // carries no datagrams.
     var finishesStreams: Bool { true }
     func isStreamAccepted(_ id: StreamID) -> Bool { true }
     func queuedByteCount(on id: StreamID) -> Int { 0 }
@@ -112,7 +113,7 @@ final class HTTPProcessLink: StreamLink {
     }
 }
 
-/// A stream's number with a cheap hash, because every frame needs a lookup.
+/// A stream number as a dictionary key. The key is cheap to hash, because every frame needs a lookup.
 struct HTTPStreamKey: SequentialIdentifier {
     let number: UInt64
 

@@ -20,7 +20,8 @@ final class OutboundConnectInterceptor {
         [unowned self] in
         driver.router.acceptOutbound($0, local: $1, remote: $2)
     }
-    /// The closures that resume the delayed connection attempts. Each runs once the attempt's callee has been queried.
+    /// The closures that resume delayed connection attempts. Each closure runs after the callee has been asked whether it serves
+    /// the port.
     private var heldDials: [HeldDialID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
     /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
@@ -92,8 +93,8 @@ final class OutboundConnectInterceptor {
         }
     }
 
-    /// Passes or drops the packets that the kernel queues in the workload's namespace on both datapaths: pings, multicast, and
-    /// connections to the workload's own address.
+    /// Passes or drops packets that the kernel has queued in the workload's network namespace. With both `veth` and `slirp`, the
+    /// kernel queues pings, multicast, and connections to the workload's own address.
     func filterQueuedPackets(_ packets: [QueuedPacket]) {
         for packet in packets {
             var passes = true

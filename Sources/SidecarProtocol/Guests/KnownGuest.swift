@@ -40,7 +40,7 @@ package struct KnownGuest: Hashable, Sendable {
     package let names: [IdentityPattern]
     package var host: String
     package var version: String = ""
-    /// When the guest connected to that host.
+    /// When the guest connected to `host`.
     package var since: WallTime
     /// The key ID of the root that signed the guest's certificate; empty if the host is of an earlier release.
     package var rootKeyID: [UInt8] = []
@@ -51,7 +51,7 @@ package struct KnownGuest: Hashable, Sendable {
     /// Whether the connection to the guest's host was recently lost. The guest may still be running.
     package var isStranded: Bool = false
 
-    /// Creates a description from a guest's issuer certificate. Returns nil for any other certificate.
+    /// Describes the guest that `issuer` certifies. Returns nil if `issuer` isn't a guest's issuer certificate.
     package init?(_ issuer: Certificate, host: String, since: WallTime) {
         guard let name = issuer.hostName, let tokenID = issuer.guestTokenID else { return nil }
         self.name = name

@@ -1,12 +1,13 @@
-// The public record of a guest token, which is shared with all hosts and signed by the root of the manager that created it.
+// The public record of a guest token. The record is shared with all hosts, and signed with the root key of the manager that
+// created the token.
 //
 // Theory of operation
 //
-//   A guest derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any
-//   manager can check a guest's request, but no host can forge one.
+//   A guest derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any manager can
+//   check a guest's request, but no host can forge a request.
 //
-//   The token is valid while its signer is an active root. When that root is removed, the removal statement keeps
-//   the token valid by listing its `termsID`, just as it lists the keys of the remaining hosts.
+//   The token is valid while the root that signed it is active. When that root is removed, the removal statement keeps the token
+//   valid by listing the token's `termsID`, just as the statement lists the keys of the remaining hosts.
 //
 // Signed body: `[1, token, verifier, manager, signer's key ID, [[address, is a host's]…]]`.
 
@@ -17,7 +18,8 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// An address that is listed in the guest token's text.
     package struct Address: Hashable, Sendable {
         package let value: JoinToken.Address
-        /// Whether a host announced this address. mesh can't tell where other addresses, such as DNS names and forwarded ports, lead.
+        /// Whether a host announced this address. For other addresses, such as DNS names and forwarded ports, mesh can't tell
+        /// which host they lead to.
         package let isOfHost: Bool
 
         package init(_ value: JoinToken.Address, isOfHost: Bool) {
@@ -48,7 +50,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// The key ID of the manager's root that signed this token.
     package let signer: [UInt8]
     package let addresses: [Address]
-    /// The ID by which hosts refer to this record: a hash of its signed body.
+    /// A hash of this token record's signed body. Hosts use the hash to refer to the record.
     package let recordID: [UInt8]
     private let signed: SignedBytes
 
@@ -104,7 +106,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         return now < terms.expires ? .active : .expired
     }
 
-    /// Returns the guest's request for a certificate if this token entitles the guest to one.
+    /// Returns the certificate request contained in `request`. Throws unless this token entitles the guest to that certificate.
     package func validateGuestRequest(
         _ request: GuestRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) throws(JoinRefusal) -> IssuerCertificateRequest {

@@ -53,7 +53,7 @@ package struct InstanceStatistics: Sendable {
         return best + (latency - best) / (1 + relativeMeasurementAge(at: now))
     }
 
-    /// The measurement's age, in multiples of `memory`.
+    /// Returns the age of the last latency measurement, in multiples of the decay time `memory`.
     private func relativeMeasurementAge(at now: MonotonicTime) -> Double {
         (now - measuredAt).seconds / InstanceStatistics.memory.seconds
     }
@@ -97,7 +97,7 @@ package struct InstanceStatistics: Sendable {
         return true
     }
 
-    /// Adds the results of requests that the HTTP process has balanced.
+    /// Adds the results of the requests that the HTTP process's load balancer has sent to this instance.
     package mutating func addRequestSummary(_ summary: RequestSummary, at now: MonotonicTime) {
         taken &+= summary.requests
         failed &+= summary.failures

@@ -1,6 +1,6 @@
-// A signed record that a host was restored from its backup at a given time. The restored host publishes it in the domain's store,
-// so that the original machine stops acting as that host if it ever starts again. The host's issuer signs it, so no other host
-// can forge it.
+// A signed record that a host was restored from its backup at a given time. The restored host publishes the record in the
+// domain's store. If the original machine ever starts again, the record makes it stop acting as that host. The host's issuer (its
+// certificate authority) signs the record, so no other host can forge it.
 
 import Identity
 import Primitives

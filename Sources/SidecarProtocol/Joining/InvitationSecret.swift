@@ -16,7 +16,7 @@ package struct InvitationSecret: Hashable, Sendable {
     package var presharedKey: SecretBytes { SecretBytes(copying: deriveKey("mesh/1 key of an invitation")) }
     /// The key that authenticates the tag in the first handshake message.
     package var tagKey: [UInt8] { deriveKey("mesh/1 preamble of an invitation") }
-    /// An opaque ID for this invitation, sent in the domain field of the first handshake message.
+    /// An opaque ID for this invitation. The first handshake message carries this ID in place of a trust domain's ID.
     package var opaqueDomainID: TrustDomainID { TrustDomainID(deriveKey("mesh/1 place of an invitation"))! }
     /// A value derived from the secret, with which the node proves to the issuer that a joining host holds this invitation. The
     /// issuer never sees the secret itself.

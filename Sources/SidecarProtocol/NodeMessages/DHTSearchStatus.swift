@@ -14,7 +14,7 @@ package struct DHTSearchStatus: Hashable, Sendable {
     package var answered: UInt64 = 0
     /// The number of DHT nodes that have stored this host's address since the last search.
     package var kept: UInt64 = 0
-    /// The number of addresses found that are still remembered. Anyone could have published them.
+    /// The number of addresses that were found in the DHT and are still remembered. Anyone could have published these addresses.
     package var found: UInt64 = 0
     /// The number of addresses found in the DHT at which a host of the domain is connected.
     package var met: UInt64 = 0

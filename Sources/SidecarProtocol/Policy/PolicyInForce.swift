@@ -3,10 +3,11 @@
 import Identity
 import Primitives
 
-/// The policy in force, or several concurrent policies, in which case the strictest verdict applies.
+/// The policy that is in force. If several concurrent policies are in force, the strictest of their verdicts applies.
 package struct PolicyInForce: Sendable {
     package private(set) var policies: [CompiledPolicy]
-    /// The time at which the policy was adopted. The steady clock, which ignores wall-clock adjustments, starts from it.
+    /// When the policy was adopted. The policy's steady clock is this time plus the monotonic time since, so it ignores
+    /// wall-clock adjustments.
     private let adoptedAt: Now
     /// The time until which the latest beacon keeps the policy fresh. Nil before the first beacon.
     package var freshUntil: MonotonicTime?
@@ -66,8 +67,8 @@ package struct PolicyInForce: Sendable {
             isAllowed: false, rule: "policy \(policy.head.epoch) no fresh beacon", reason: .freshness)
     }
 
-    /// Returns the denial that blocks all traffic of these subjects: a revocation, a lock or a missing beacon. Returns nil if
-    /// there is none.
+    /// Returns a verdict that denies all traffic of these subjects, or nil if there is none. The cause is a revocation, a lock (a
+    /// temporary block of an identity) or a missing freshness beacon.
     func denialOfAllTraffic(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
         let time = time(at: now)
         for policy in policies where policy.document.mode == .enforce {
@@ -93,7 +94,7 @@ package struct PolicyInForce: Sendable {
                 guard let boundary = policy.nextTimeBoundary(after: clock) else { continue }
                 let (duration, isOver) = boundary.milliseconds.subtractingReportingOverflow(
                     clock.milliseconds)
-                // Clamp distant boundaries to avoid overflow. The timer is set again before then.
+                // Cap the wait for a distant change, to avoid overflow. The timer is set again before that change is due.
                 let wait =
                     isOver ? Limits.policyTimerMaximum : .milliseconds(UInt64(max(0, min(duration, 1 << 35))))
                 next.append(now.monotonic + min(wait, Limits.policyTimerMaximum))

@@ -29,8 +29,8 @@ extension Limits {
     package static let stateBulkBytesMaximum = 512 << 20
     /// The maximum total size of one request's arguments.
     package static let stateRequestBytesMaximum = 1 << 30
-    /// The memory overhead of one argument, in bytes. A request's argument limit is the state's `memory` setting divided by this
-    /// value, but at least `stateArgumentsMinimum`.
+    /// The memory overhead of one argument, in bytes. A request may have as many arguments as the state's `memory` setting
+    /// divided by this value, or `stateArgumentsMinimum` if that is more.
     package static let stateArgumentBytes = 48
     package static let stateArgumentsMinimum = 1 << 20
     /// The largest capacity of an argument array that is retained for the next request.
@@ -39,8 +39,8 @@ extension Limits {
     package static let stateInlineBytesMaximum = 65_536
     package static let stateDatabases = 16
     package static let stateClientsMaximum = 10_000
-    /// The amount of unprocessed input at which the server stops reading from a connection. A connection may exceed this amount
-    /// while all connections together hold less than the `memory` setting divided by `stateUnreadInputPart`.
+    /// The server stops reading from a connection that has this many bytes of unprocessed input. A connection may exceed this
+    /// limit while the total for all connections is below the `memory` setting divided by `stateUnreadInputPart`.
     package static let stateUnreadInputBytesMaximum = 1 << 20
     package static let stateUnreadInputPart = 4
     /// The amount of unsent replies at which a connection's further requests wait for the next event loop turn.
@@ -112,7 +112,8 @@ extension Limits {
     package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
     /// The maximum number of peers of a replica: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
-    /// The maximum number of peers that are sent a digest in one gossip round, not counting peers that are marked as quiet.
+    /// The maximum number of peers that are sent a digest in one gossip round. Quiet peers, whose liveness is checked by other
+    /// means, don't count.
     package static let gossipDigestsMaximum = 16
     /// The maximum size of one key's record in an exported state.
     package static let stateRecordBytesMaximum = 1 << 30

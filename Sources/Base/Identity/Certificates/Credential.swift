@@ -9,7 +9,7 @@ package struct Credential: Sendable {
     package var staticKey: X25519KeyPair
     package var signingKey: SigningKeyPair
     package var policyHead: PolicyHead
-    /// The domain's secret key from which topic ids and the preambles of Noise XX handshakes are derived.
+    /// A secret key of the domain. Topic IDs and the preambles of Noise XX handshakes are derived from this key.
     package var discoveryKey: DiscoveryKey
 
     package init(

@@ -92,8 +92,8 @@ extension Limits {
     package static let answeredFlightsMaximum = 4_096
     /// The maximum size of handshake messages 2 and 3, which is several times that of a leaf certificate with its chain.
     package static let handshakeMessageBytesMaximum = 8_192
-    /// The maximum number of replaced static keys that still accept handshakes. A replaced key is still needed, because
-    /// certificates are renewed at half of their lifetime.
+    /// The maximum number of a sidecar's previous static keys that are still accepted in handshakes. A previous key is still
+    /// needed, because its certificate is renewed when only half of its lifetime has passed.
     package static let replacedCredentialsMaximum = 8
     /// After this time, the session's keys are replaced by a new handshake inside the session.
     package static let rekeyInterval = MonotonicTime.Duration.seconds(3_600)
@@ -130,17 +130,18 @@ extension Limits {
     package static let sessionWindowGrowthBytesMaximum = 64 << 20
     /// The maximum total number of bytes that one session buffers for streams whose flows aren't authorized yet.
     package static let sessionHeldBytesMaximum = 16 << 20
-    /// The number of unsent bytes queued for a peer above which its session is closed. Payload stops being queued far below this
-    /// limit, but replies to the peer's frames don't.
+    /// A peer's session is closed if more than this many unsent bytes are queued for the peer. Queueing of payload stops far
+    /// below this limit, but replies to the peer's frames are still queued.
     package static let linkUnsentBytesMaximum = 4 << 20
-    /// The number of unsent bytes of state replication messages queued for a peer above which its session is closed. The limit is
-    /// more than twice the largest message.
+    /// A peer's session is closed if more than this many unsent bytes of state replication messages are queued for the peer. The
+    /// limit is more than twice the largest message.
     package static let linkStateBytesMaximum = 256 << 20
     /// The largest payload that UDP over IPv4 carries.
     package static let datagramBytesMaximum = 65_507
     /// The maximum number of queued datagrams per UDP association and direction. At the limit, the oldest is dropped.
     package static let waitingDatagramsMaximum = 64
-    /// The maximum number of ports in one CALLS or VERDICTS frame. Further ports are omitted, and therefore not allowed.
+    /// The maximum number of ports in one CALLS or VERDICTS frame. Further ports are left out of the frame, so flows to them
+    /// aren't allowed.
     package static let statedPortsMaximum = 512
     /// The maximum length of a rule's text in a VERDICTS frame. Longer texts are truncated.
     package static let ruleTextBytesMaximum = 96
@@ -155,7 +156,7 @@ extension Limits {
     package static let stackHeldBytesMaximum = 2_048
     /// How long the user-space stack waits for the sidecar's first answer about a connection whose SYN it holds back.
     package static let stackAnswerTime = MonotonicTime.Duration.seconds(10)
-    /// How long the user-space stack holds back a connection's SYN after the sidecar has answered `wait`.
+    /// How long the user-space network stack holds back a connection's SYN after the sidecar has told the stack to `wait`.
     package static let stackWaitTime = MonotonicTime.Duration.seconds(60)
     /// The maximum number of libslirp sockets. libslirp terminates its process if it runs out of file descriptors, so the
     /// process's own limit is higher by `stackDescriptorsSpare`.
@@ -174,7 +175,8 @@ extension Limits {
     package static let associationIdleTime = MonotonicTime.Duration.seconds(300)
     /// The minimum idle time before a UDP association may be evicted when there are too many.
     package static let associationIdleLeast = MonotonicTime.Duration.seconds(1)
-    /// The limits for aggregating refused connection attempts: the number of distinct kinds at a time, and the aggregation interval.
+    /// Refused connection attempts of the same kind are reported together. These limits are the number of kinds tracked at a
+    /// time, and the interval that one report covers.
     package static let stackRefusalsMaximum = 64
     package static let stackRefusalTime = MonotonicTime.Duration.seconds(1)
     /// The maximum number of messages between the user-space stack and the sidecar that are queued while their socket is full.

@@ -1,9 +1,9 @@
 import Primitives
 
-/// The limits of names, sessions and flows in one sidecar.
+/// The limits that one sidecar applies to name lookups, sessions and flows.
 extension Limits {
-    /// How long the sidecar delays its answer to a DNS query while it waits for the callee's authorization verdicts. Some
-    /// resolvers first time out after 2 s. Repeated queries for the same name within `queryPause` share the first query's
+    /// How long the sidecar delays its answer to a DNS query while it waits to hear which ports the callee allows. Some resolvers
+    /// time out their first attempt after 2 s. Repeated queries for the same name within `queryPause` share the first query's
     /// deadline.
     package static let queryHold = MonotonicTime.Duration.milliseconds(1_800)
     package static let queryPause = MonotonicTime.Duration.seconds(10)
@@ -14,7 +14,7 @@ extension Limits {
     package static let flowsMaximum = 32_768
     /// The maximum number of instances of one callee that a sidecar tracks.
     package static let providersMaximum = 64
-    /// The maximum number of sessions with instances of one callee, not counting those that allow no flows.
+    /// The maximum number of sessions with instances of one callee. Sessions that allow no flows don't count.
     package static let calleeSessionsMaximum = 8
     /// After the first instance of a callee has sent its authorization verdicts, the other instances have this long to send theirs.
     package static let instanceGrace = MonotonicTime.Duration.milliseconds(300)
@@ -28,7 +28,7 @@ extension Limits {
     package static let redialDelayMaximum = MonotonicTime.Duration.seconds(1)
     /// The window within which two established sessions count as the result of both sides dialling simultaneously.
     package static let simultaneousDial = MonotonicTime.Duration.seconds(5)
-    /// The maximum time for which a flow's permit (its authorization) stays valid after the peer last confirmed it.
+    /// How long at most a flow stays authorized after the peer last confirmed the flow's permit (its authorization).
     package static let lease = MonotonicTime.Duration.seconds(30)
     package static let probeInterval = MonotonicTime.Duration.seconds(1)
     package static let recordInterval = MonotonicTime.Duration.seconds(60)
@@ -38,7 +38,7 @@ extension Limits {
     package static let announcementLife = MonotonicTime.Duration.seconds(420)
     package static let announcementRenewal = announcementLife / 3 * 2
 
-    /// How long a stopping instance waits for its callers before its program gets the stop signal.
+    /// How long a stopping instance gives its callers to move away before the instance's program gets the stop signal.
     package static let leavingDuration = MonotonicTime.Duration.seconds(1)
 
     /// The maximum number of voting replicas of a strongly consistent state.

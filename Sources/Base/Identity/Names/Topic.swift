@@ -39,7 +39,7 @@ package enum TopicName {
     }
 }
 
-/// The key that topic names are hashed under: 32 bytes, known inside the trust domain only.
+/// The 32-byte key for the keyed hash of topic names. Only members of the trust domain know the key.
 package struct DiscoveryKey: Hashable, Sendable {
     package let bytes: [UInt8]
 

@@ -1,4 +1,4 @@
-// Parses workload names in a configuration: `db`, `shop/db`, and the forms that other parts of mesh use.
+// Parses workload names in a configuration: `db`, `shop/db`, and other spellings such as DNS names and SPIFFE IDs.
 
 import Identity
 import Primitives
@@ -102,7 +102,8 @@ extension ConfigurationGrammar {
         {
             return name.description
         }
-        // Normalize only the namespace and name, because the first of three parts is a trust domain, whose spelling must not change.
+        // Replace underscores only in the last two parts, the namespace and the name. A part before them is a trust domain, whose
+        // spelling must not change.
         let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         return (parts.dropLast(2) + parts.suffix(2).map(MeshDNSNames.replacingUnderscores)).joined(
             separator: "/")

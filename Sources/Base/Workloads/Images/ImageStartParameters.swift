@@ -76,7 +76,8 @@ extension ImageSettings {
         }
         let added = capabilities.filter { !$0.hasPrefix("-") }
         let taken = capabilities.filter { $0.hasPrefix("-") }.map { String($0.dropFirst()) }
-        // Specific names override ALL: -ALL with NET_ADMIN leaves only NET_ADMIN, and ALL with -CHOWN leaves all but CHOWN.
+        // Named capabilities override ALL. Dropping ALL and adding NET_ADMIN leaves only NET_ADMIN. Adding ALL and dropping CHOWN
+        // leaves all but CHOWN.
         let start = taken.contains("ALL") ? 0 : bits(ImageSettings.usualCapabilities)
         return (start | bits(added)) & ~bits(taken.filter { $0 != "ALL" })
     }

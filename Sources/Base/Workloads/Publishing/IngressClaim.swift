@@ -1,8 +1,8 @@
-// A workload's claim to a host port or a site's address. Claims decide which workload owns each of them.
+// A workload's claim to a host port or a site's address. Claims decide which workload owns each port and address.
 //
 // Each deployment order records when its workload first claimed each port and address. In a conflict, every host prefers the
-// older claim. The order stores a claim as a hash, so that hosts that may not read the rest of the order can still look it up.
-// Orders of earlier releases have no times, and count as the oldest.
+// older claim. Claims are stored as hashes, so that a host can look one up even if the host may not read the rest of the
+// deployment order. Deployment orders of earlier releases have no claim times, so their claims count as the oldest.
 
 import Identity
 import Primitives
@@ -61,7 +61,8 @@ extension WorkloadSpec {
                 })
     }
 
-    /// Sets the times of this spec's claims: existing claims keep their times from the former spec, and new ones get `time`.
+    /// Sets the time of each of this spec's claims to ports and site addresses. A claim that `former` also had keeps its time,
+    /// and a new claim gets `time`.
     ///
     /// - Parameter wasStopped: whether the workload was stopped. Its port claims then count as new, because other workloads were
     ///   free to take the ports.

@@ -55,7 +55,8 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Returns whether the config suggests that the program is a server: it has a health or readiness check, published ports or sites.
+    /// Returns whether the workload has a health or readiness check, published ports or sites, which suggest that its program is
+    /// a server.
     package func looksLikeServer(_ placement: PlacementSettings) -> Bool {
         health != nil || readiness != nil || !publish.isEmpty || !placement.sites.isEmpty
     }

@@ -52,11 +52,11 @@ package struct MeshStatus {
         /// Whether two policies with the same epoch (version counter) conflict. The sidecar then accepts only a policy that
         /// supersedes both.
         package var isFrozen: Bool
-        /// Whether flows are blocked because this sidecar's certificate requires a policy that hasn't arrived.
+        /// Whether flows are blocked because this sidecar hasn't yet received the policy that its certificate requires.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
-        /// Whether the policy requires periodic freshness beacons. `freshUntil` is when the latest one expires, or nil before the
-        /// first.
+        /// Whether the policy requires beacons (periodic signed messages that keep the policy fresh). `freshUntil` is when the
+        /// latest beacon expires, or nil before the first beacon.
         package var asksForBeacons: Bool
         package var freshUntil: MonotonicTime?
     }

@@ -13,8 +13,8 @@ package struct FlowAuthorizationContext {
 }
 
 extension CloseReason {
-    /// Whether bytes that were already received may still be delivered after a close for this reason. All other reasons stop
-    /// delivery immediately.
+    /// Whether a flow that closes for this reason may still deliver the bytes that it has already received. If false, delivery
+    /// stops immediately.
     package var allowsDelivery: Bool {
         self == .finished || self == .workloadReset || self == .shutdown || self == .sessionLost
     }
@@ -36,7 +36,8 @@ extension SidecarCore {
 
     // MARK: Flows whose stream closes before their socket
 
-    /// Returns the data needed to reauthorize a flow that is open, or that was cut while handling the last input.
+    /// Returns the data needed to check a flow's authorization again. The flow must be open, or must have been cut while the core
+    /// handled its last input.
     package mutating func authorizationContext(of id: FlowHandle) -> FlowAuthorizationContext? {
         guard let flow = flows[id] else { return cutSubjects[id] }
         guard let link = flow.link, let peer = links[link]?.peer else { return nil }

@@ -1,11 +1,12 @@
 // The signed policies stored on this host's disk.
 //
 //   policy/current              the policy in force, as signed
-//   policy/rival, rival-2, …    concurrent policies, while they are in force alongside it
-//   policy/replaced-1, …        the last policy of each other key; restored if its successor's key is revoked
+//   policy/rival, rival-2, …    concurrent policies, while they are in force alongside the current policy
+//   policy/replaced-1, …        the last policy of each other signing key; restored if the key of the policy that
+//                               replaced it is revoked
 //
-// Policies are public, and are trusted only for their signatures. The files are still private to their owner, like everything in
-// the state directory.
+// Policies are public, and only their signatures make them trusted. The files are still private to their owner, like everything
+// in the state directory.
 
 import Identity
 import Primitives

@@ -2,12 +2,12 @@
 //
 // Theory of operation
 //
-//   Each neighbour can recognize the handshakes for this host's sidecars, and forwards them. This helps any two hosts
-//   that can't reach each other, for whatever reason, and needs no coordination: a caller whose direct path has failed
-//   tries the neighbours of its own host (`detours`), one of which may reach the callee's host.
+//   Each neighbour (a connected node on another host) can recognize handshakes for this host's sidecars, and forwards them. This
+//   helps any two hosts that can't reach each other, for whatever reason, and needs no coordination. A caller whose direct path
+//   has failed tries the neighbours of its own host (`detours`), and one of them may reach the callee's host.
 //
-//   A host that accepts no inbound connections also lists relays in its sidecars' announcements. So does a host that
-//   knows of another one only indirectly, because callers of earlier releases use only announced relays.
+//   A host that accepts no inbound connections also lists relays in its sidecars' announcements. A host that knows some other
+//   host only indirectly lists relays too, because callers of earlier releases use only announced relays.
 
 import Identity
 import Logging
@@ -22,10 +22,11 @@ struct HostReachability {
     /// Whether each neighbour could connect to this host's port.
     private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
     private(set) var willing: Set<TopicTable.Neighbour> = []
-    /// The endpoint at which a neighbour last saw this host, or nil if that was the connection's local address, as it is without NAT.
+    /// This host's endpoint as a neighbour last saw it. Nil if the neighbour saw the connection's own local address, which is the
+    /// case without NAT.
     var seenAt: Endpoint?
     var relays: [Endpoint] = []
-    /// The endpoints of the neighbours that relay connections that this host's sidecars can't make directly.
+    /// The endpoints of the neighbours that act as relays when this host's sidecars can't connect directly.
     var detours: [Endpoint] = []
 
     /// Whether all neighbours that have tried could connect to this host, or nil if none has tried. A single failure makes this
@@ -84,7 +85,7 @@ extension Neighbours {
 
     // MARK: Using relays
 
-    /// Tells a relay how to recognize handshakes for this host's sidecars.
+    /// Tells the neighbour on `link` how to recognize handshakes for this host's sidecars, so that the neighbour can relay them.
     func askToRelay(_ link: NeighbourLink) { sendRelayedCallees(link, calls.relayedCallees, isAll: true) }
 
     /// Registers a sidecar's new static key, and sends it to the neighbours that may relay for it.
@@ -114,7 +115,8 @@ extension Neighbours {
         chooseRelays()
     }
 
-    /// Fetches a connection that is waiting at the relay `neighbour`, for a callee on another neighbouring host.
+    /// Fetches a connection that is waiting at `neighbour`, which acts as a relay. The connection is for `callee`, which runs on
+    /// another neighbour's host.
     func fetchRelayedConnection(
         _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour
     ) {
@@ -140,8 +142,8 @@ extension Neighbours {
             .relays(reach.relays, detours: reach.detours, isOpen: reach.isReachable == true))
     }
 
-    /// The hosts that others report as running, but that this host isn't connected to. Empty in a large domain, where that is
-    /// true of most hosts.
+    /// The hosts that other hosts report as running, but that this host isn't connected to. Empty in a large domain, where a host
+    /// isn't connected to most other hosts anyway.
     var unlinkedHosts: [String] {
         let here = delegate.hosts.filter(\.isHere)
         guard !isGuest, here.count < Limits.hostsAllConnected else { return [] }

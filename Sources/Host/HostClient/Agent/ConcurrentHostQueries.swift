@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Each call has a child process, which connects, authenticates with this host's keys and forwards the responses. So no host
-//   delays another, and a host whose responses aren't read is blocked. A host is considered unresponsive if it isn't connected
-//   within the timeout, or has sent nothing for 2 s while its heartbeats have stopped.
+//   Each query to a host runs in a child process, which connects, authenticates with this host's keys and forwards the responses.
+//   So no host delays another, and a host has to wait while its responses aren't read. A host is considered unresponsive if it
+//   isn't connected within the timeout, or if its heartbeats have stopped and it has sent nothing for 2 s.
 
 import AgentLogic
 import CLinuxShims

@@ -1,5 +1,5 @@
-// A `mesh-launch` child process that serves a command. For `mesh forward`, the launcher runs no program: it has the identity of
-// the calling workload, and publishes ports that lead to the callees.
+// A `mesh-launch` child process that a `mesh` command starts for its own use. For `mesh forward`, the launcher runs no program.
+// Instead, the launcher takes the identity of the calling workload, and publishes ports that lead to the callees.
 
 import CLinuxShims
 import Glibc
@@ -27,7 +27,7 @@ package struct HelperLauncherProcess {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
         let lines: [(port: ForwardedPort, line: PortPublication)] = ports.enumerated().map { index, port in
-            // Each publication needs a port number, so make one up for a listener that isn't bound to a host port.
+            // Each `--publish` option needs a port number, so make one up for a listener that isn't bound to a host port.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
                 port,

@@ -6,7 +6,8 @@ import Workloads
 
 package struct MeshNodeServiceUnit {
     private let unit = ServiceUnit("mesh-node.service")
-    /// Whether the node is the system-wide one. A different unit restarts that node automatically, and starting `unit` would stop it.
+    /// Whether the node is the system-wide node. A different systemd unit restarts that node automatically, and starting `unit`
+    /// would stop the node.
     private let isShared: Bool
 
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }

@@ -7,7 +7,7 @@ import Placement
 import Workloads
 
 extension HostPlacementReport {
-    /// The answer as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
+    /// This report as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
     private var refusalWording: String? {

@@ -98,8 +98,8 @@ package struct ComposePlan {
         }
     }
 
-    /// Returns a finding if the project's name can't be used as written, because a namespace has only Latin letters, digits and
-    /// hyphens.
+    /// Returns a finding if the project's name has non-ASCII letters. Such a name can't be used unchanged as the namespace, which
+    /// allows only Latin letters, digits and hyphens.
     private static func renamedProjectFindings(of project: ComposeProject) -> [ComposeFinding] {
         guard let value = project.root["name"], value.text == project.name,
             !project.identity.nonASCIILetters.isEmpty
@@ -138,7 +138,8 @@ package struct ComposePlan {
 }
 
 extension ComposeKeyInspector {
-    /// Adds the findings of a key's parser. They replace the default findings for the same keys, but existing rejections are kept.
+    /// Adds the findings that the parser of a compose key has produced. These findings replace the default findings for the same
+    /// keys, but existing rejections are kept.
     mutating func addOverridingDefaults(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         removeFindings { !$0.isRefusal && keys.contains($0.key) }

@@ -66,7 +66,7 @@ enum PreStartSteps {
         var step = service.withContent(.mapping(service.entries.filter { keys.contains($0.key) }))
         step = step.setting("volumes_from", to: item.withContent(.list([item.stringAtSameLocation(name)])))
         if let networks = service["networks"] {
-            // Copy only the network names, so that the step doesn't get the service's aliases.
+            // Copy only the names of the service's networks, so that the `pre_start` step doesn't get the service's network aliases.
             let names = try networks.keyValueEntries(separators: "").map {
                 networks.stringAtSameLocation($0.key)
             }

@@ -221,8 +221,8 @@ extension PodReader {
     mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
         var fields = try value.requireString("schedule").split(separator: " ").map(String.init)
         if fields.count == 5 {
-            // Mimic Kubernetes: `*/60` minutes and `*/24` hours mean 0. If both day fields are restricted, even by `*/2`, a match
-            // of either field is enough.
+            // Mimic Kubernetes: `*/60` minutes and `*/24` hours mean 0. If both the day of the month and the day of the week are
+            // restricted, even by `*/2`, a day needs to match only one of the two fields.
             if fields[0] == "*/60" { fields[0] = "0" }
             if fields[1] == "*/24" { fields[1] = "0" }
             if ![fields[2], fields[4]].contains(where: { ["*", "?", "*/1"].contains($0) }) {

@@ -7,7 +7,9 @@ import Placement
 import Workloads
 
 extension PlanDraft {
-    /// - Parameter earlier: the specs that the same plan has prepared so far.
+    /// Throws if a host on an earlier release wouldn't enforce the HTTP request rules of `spec`.
+    ///
+    /// - Parameter earlier: the other specs that this plan has prepared so far.
     func requireEnforceableHTTPRules(
         of spec: WorkloadSpec, plannedSpecs earlier: [WorkloadSpec], in scope: OrderScope
     )

@@ -3,10 +3,11 @@
 // Theory of operation
 //
 //   Entries are stored in small pages, so that an event rewrites only one page on each disk of the domain. Entries are ordered
-//   only by their times. An event that keeps repeating is counted in its last entry.
+//   only by their times. If an event keeps repeating, its last entry counts the repetitions.
 //
-//   A new entry replaces one that is older than five weeks, or else starts a new page. Once all pages are full, the workload with
-//   the most entries of one kind loses its oldest, so that a noisy workload can't wipe out the history of the others.
+//   A new entry replaces an entry older than five weeks, or else starts a new page. Once all pages are full, entries are grouped
+//   by workload and kind, and the largest group loses its oldest entry. So a noisy workload can't wipe out the history of other
+//   workloads.
 
 import Primitives
 
@@ -29,8 +30,8 @@ package struct HistoryJournal: Sendable {
 
     package mutating func add(_ new: HistoryEntry) {
         var entry = new
-        // Keep entries in order: if this one isn't later than the previous one, advance its time. A clock set back by a second or
-        // more is accepted as it is.
+        // Keep entries in time order: if the new entry isn't later than the previous entry, move it to just after that entry. If
+        // the clock was set back by a second or more, leave the time unchanged.
         if let lastTime, entry.time <= lastTime, lastTime < entry.time + .seconds(1) {
             entry.time = lastTime + .milliseconds(1)
             entry.first = entry.time

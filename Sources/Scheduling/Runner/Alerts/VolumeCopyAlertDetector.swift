@@ -14,9 +14,10 @@ struct VolumeCopyAlertDetector {
 
     private var failingSince: [WorkloadName: MonotonicTime] = [:]
 
-    /// Returns this host's current copy problems. The error message is omitted, because it may name a user's files.
+    /// Returns this host's current problems with volume copies. The alerts omit the copy's error message, because that message
+    /// may name a user's files.
     ///
-    /// - Parameter known: the problems reported so far, which survive a restart of the runner.
+    /// - Parameter known: the problems reported so far. This list survives a restart of the runner.
     mutating func detectConditions(
         onHost host: String, _ works: [PlacedWorkloadList.PlacedWorkload], _ facts: HostPlacer.LocalHostState,
         known: [AlertCondition],

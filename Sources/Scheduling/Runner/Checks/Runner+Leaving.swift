@@ -1,5 +1,5 @@
-// Stops an instance gracefully while its workload stays up. Callers switch to other instances, or wait for the replacement,
-// before the program receives its stop signal. The launcher delays the signal for that.
+// Stops one instance gracefully while the workload as a whole stays up. The launcher delays the program's stop signal, so that
+// callers can first switch to other instances or begin waiting for the replacement.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Signals a launcher to stop, and lets its callers move away first if the workload stays up.
+    /// Signals an instance's launcher to stop. If the workload as a whole stays up, the instance's callers can move away first.
     func stopGracefully(_ slot: Slot, _ process: pid_t) {
         if shouldRemainAvailable(slot.workload) {
             if instances.protocolLevel(of: process) >= LaunchProtocolLevel.leaving,
@@ -19,13 +19,13 @@ extension Runner {
             {
                 return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
             }
-            // A launcher of an earlier release can't drain its callers, so only mark the instance as not ready.
+            // A launcher of an earlier release can't move the instance's callers away, so just mark the instance as not ready.
             if isServedByOtherInstances(slot) { instances.reportReadiness(process, isReady: false) }
         }
         kill(process, SIGTERM)
     }
 
-    /// Returns whether the workload is meant to remain available after one of its instances stops.
+    /// Returns whether the workload as a whole should stay available when one of its instances stops.
     func shouldRemainAvailable(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }

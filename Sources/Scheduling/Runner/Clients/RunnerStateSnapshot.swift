@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The data from which the runner builds its responses, except durations, which change constantly.
+/// The data from which the runner builds its responses. Durations are left out, because they change constantly.
 struct RunnerStateSnapshot: Equatable {
     /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
     /// values is cheap.

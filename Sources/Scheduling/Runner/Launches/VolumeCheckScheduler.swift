@@ -24,7 +24,7 @@ final class VolumeCheckScheduler {
 
     private let launch: LauncherSpawner
     private let poller: EventPoller
-    /// An instance of each removed workload that hasn't exited yet.
+    /// For each workload that has been removed but hasn't exited yet, one of the workload's instances.
     private var removed: [WorkloadName: InstanceSupervisor.SupervisedInstance] = [:]
     private var admissions: [WorkloadName: CheckQueue] = [:]
 
@@ -80,7 +80,7 @@ final class VolumeCheckScheduler {
         startNextVolumeCheck(for: name)
     }
 
-    /// Remembers an instance of a removed workload for `finishWorkloadRemoval`.
+    /// Remembers one instance of a removed workload, so that `finishWorkloadRemoval` can later set aside the workload's image volumes.
     func beginWorkloadRemoval(of name: WorkloadName, instance: InstanceSupervisor.SupervisedInstance?) {
         removed[name] = instance
     }
@@ -111,7 +111,7 @@ final class VolumeCheckScheduler {
 
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
-    /// The workloads with a running or queued volume check that records the volumes' state after a program's exit.
+    /// The workloads whose volumes' state is being recorded after a program's exit, by a volume check that is running or queued.
     var workloadsBeingRecorded: Set<WorkloadName> {
         Set(
             admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }

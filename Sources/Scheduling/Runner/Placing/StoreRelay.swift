@@ -1,10 +1,12 @@
-// `mesh-runner place SOCKET`: the program of the workload whose state all hosts share. It forwards that state's entries to its
-// host's runner, and writes the entries that the runner sends, without interpreting them.
+// `mesh-runner place SOCKET`: the program of the workload that holds the domain's store (the state that all hosts share). The
+// program forwards the store's entries to the local runner, and writes the runner's entries to the store, without interpreting
+// them.
 //
 // Theory of operation
 //
-//   One Redis connection receives keyspace notifications, and another reads and writes. All existing keys are read first, and
-//   then each key that changes. The program exits when any of its three connections closes, and the runner restarts it.
+//   One Redis connection receives keyspace notifications, and another reads and writes. The program first reads all existing
+//   keys, and then each key that changes. The program exits when either Redis connection or the connection to the runner closes,
+//   and the runner restarts it.
 
 import Glibc
 import Identity
@@ -81,7 +83,8 @@ struct StoreRelay {
                 messages.appendInput(piece[...])
                 while let message = try? messages.next() {
                     guard handleNotification(message) else { return 1 }
-                    // List the keys only once the subscription is confirmed, so that no change is missed between reading and listening.
+                    // List the existing keys only after the subscription is confirmed. Otherwise a change between the listing and
+                    // the subscription would be missed.
                     if !isListening, MeshServiceConnector.isSubscriptionConfirmation(message, of: "subscribe")
                     {
                         isListening = true
@@ -169,7 +172,7 @@ struct StoreRelay {
     }
 }
 
-/// Connections of mesh's own programs to services of the mesh.
+/// Connects mesh's own programs to services in the mesh.
 enum MeshServiceConnector {
     /// Connects to a service by name over TCP. Returns the socket, or -1 with errno set.
     static func connect(_ name: String, port: UInt16) -> Int32 {

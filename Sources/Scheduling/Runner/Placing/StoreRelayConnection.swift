@@ -34,7 +34,7 @@ final class StoreRelayConnection {
     func sendPendingWrites(_ placing: PlacementContext, at now: MonotonicTime) {
         guard let token, case .client(let client)? = poller.sources[token] else { return }
         if placing.isSynced(at: now) { nodeNotice.sendZone(placing.zone, paths) }
-        // While the relay's socket is full, updates stay queued in the runner, where newer ones replace them.
+        // While the socket to the relay is full, updates stay queued in the runner, where a newer update replaces an older one.
         isBacklogged = placing.store?.hasUpdates == true && !client.isWritable
         guard !isBacklogged else { return }
         let updates = placing.takeEncryptedStoreWrites()
@@ -49,8 +49,8 @@ final class StoreRelayConnection {
         }
     }
 
-    /// Schedules the store replica's data for deletion if it was written with a clock that was ahead; see
-    /// `StoreClockSkewDetector`. Returns true if the replica must now be restarted.
+    /// Schedules the deletion of this host's replica of the domain's store, if the host wrote to it while the host's clock was
+    /// ahead; see `StoreClockSkewDetector`. Returns true if the replica must now be restarted.
     func scheduleResetIfClockWasAhead(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
         guard !storeClock.startsEmpty, storeClock.isLastWriteInFuture(at: WallTime.current()),
             let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval

@@ -27,7 +27,7 @@ package struct RecordChainVerifier {
         case unreadable
         /// The line was only partly written.
         case torn
-        /// The line starts a new chain where the old one should continue.
+        /// The line starts a new hash chain instead of continuing the existing chain.
         case begunAgain = "begun-anew"
     }
 
@@ -39,7 +39,7 @@ package struct RecordChainVerifier {
         package var kind: BreakKind
         /// The position of the line that this line is actually chained to, if known.
         package var follows: (file: Int, line: Int)?
-        /// The hashed part of the line, used to search for the line's real predecessor; nil if no search is needed.
+        /// The bytes that the line's hash covers. Used to search for the line that originally preceded it; nil if no search is needed.
         fileprivate let body: [UInt8]?
         fileprivate let chain: [UInt8]
     }

@@ -45,7 +45,8 @@ package struct ReportedRefusal {
 
     package var rule: String {
         let rule = record.json["rule"].text ?? ""
-        // If the rule allowed the flow, report the failure reason instead, because the rule doesn't explain the failure.
+        // Report the rule only if it refused the flow. A rule that allowed the flow doesn't explain the failure, so report the
+        // failure's reason instead.
         guard record.verdict == "allow" || rule.isEmpty else { return rule }
         return switch record.json["reason"].text ?? "" {
         case "workload-refused": RefusalAdvice.down

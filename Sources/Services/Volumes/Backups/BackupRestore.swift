@@ -1,5 +1,5 @@
 // Implements `mesh volume restore --backup`, which restores a backup's volumes to a single point in time. Existing local volumes
-// are set aside.
+// are set aside (kept under another name).
 
 import AgentLogic
 import ConfigFiles
@@ -112,7 +112,7 @@ package enum BackupRestore {
             })?
             .backups
             .first, own.password.isEmpty, own.keyID != key.id,
-            // Skip `host:` destinations, which have a separate repository for each key.
+            // Skip backups to a `host:` destination, because such a destination has a separate repository for each backup key.
             own.host == nil,
             try place.map(BackupSettings.validateRepository) ?? own.repository == own.repository
         else { return }
@@ -164,7 +164,7 @@ package enum BackupRestore {
 
     /// Opens the backup repository of `subject` for reading.
     ///
-    /// - Parameter subject: a volume, or a namespace whose services aren't known.
+    /// - Parameter subject: the name of a volume, or the name of a namespace if its services aren't known.
     static func openRepository(for subject: String, at repository: String?, _ paths: MeshPaths) throws
         -> Restic
     {
@@ -189,7 +189,8 @@ package enum BackupRestore {
             throw CommandError(
                 "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
-        // The backup directory of a `host:` destination has one repository per key, so descend into this key's subdirectory.
+        // A `host:` backup destination has one repository for each backup key. If `repository` is such a directory, use the
+        // subdirectory of this key.
         if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {
             settings.repository += "/\(key.id)"
         }

@@ -19,10 +19,11 @@ struct OutgoingLineages {
         records = LineageRecords(paths: paths)
     }
 
-    /// Records that the content is being offered to `host`.
+    /// Records that the volumes' content is being offered to `host`.
     ///
-    /// - Parameter marks: whether to update the marker. False for PostgreSQL's log, whose batches are too frequent for that.
-    /// - Returns: the lineages to send.
+    /// - Parameter marks: whether to update the marker (an extended attribute) on each volume's directory. False for PostgreSQL's
+    ///   log, whose batches are too frequent to update the marker each time.
+    /// - Returns: the lineages (version histories) to send.
     mutating func recordOffer(to host: String, updatesMarker marks: Bool = true) throws -> [String:
         VolumeLineage]
     {

@@ -21,7 +21,7 @@ final class HTTPExchange {
     private enum RequestState { case head, body, discardedBody, complete, tunnel, closed }
     private enum ResponseState { case idle, head, body, tunnel }
 
-    // The pending output and events. `HTTP1ServerRelay` removes them once it has sent or handled them.
+    // The pending output and events. `HTTP1ServerRelay` removes output once it is sent, and events once they are handled.
     var toProgram = ByteBuffer()
     var toCaller = ByteBuffer()
     var events: [RequestEvent] = []
@@ -53,7 +53,8 @@ final class HTTPExchange {
     var isClosed: Bool { requestState == .closed }
 
     var wantsCallerInput: Bool {
-        // Stop reading while mesh's own responses are unsent, so that they can't pile up if the client doesn't read.
+        // Stop reading requests while responses that mesh itself generated are unsent. Otherwise such responses could pile up if
+        // the client doesn't read.
         let mayRespond: Bool = requestState == .head || requestState == .discardedBody
         return toProgram.readableBytes == 0 && backlog.readableBytes < Limits.httpReadBytes
             && !(mayRespond && toCaller.readableBytes > 0)
@@ -163,8 +164,8 @@ final class HTTPExchange {
         if responseState == .tunnel {
             toCaller.writeBytes(input)
         } else if !input.allSatisfy({ $0 == 0x0D || $0 == 0x0A }) {
-            // The program has sent data that answers no request known to mesh. Close the connection, because no rule has
-            // authorized that exchange.
+            // The program has sent data that isn't a response to any request that mesh has seen. Close the connection, because no
+            // HTTP rule has authorized that exchange.
             close()
             programEnding = programEnding ?? .finish
         }

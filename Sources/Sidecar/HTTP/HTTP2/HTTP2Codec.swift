@@ -79,8 +79,9 @@ final class HTTP2Codec {
         return HTTP2StreamID(lastStream)
     }
 
-    /// Opens and resets a stream in SwiftNIO without sending anything to the peer, and returns its ID. SwiftNIO discards headers
-    /// received on that stream. The request's headers are all in HPACK's static table, so the compression state stays in sync.
+    /// Opens and resets a stream in SwiftNIO without sending anything to the peer, and returns the stream's ID. SwiftNIO discards
+    /// headers received on that stream. The dummy request that opens the stream uses only headers from HPACK's static table, so
+    /// the compression state stays in sync with the peer's.
     private func makeDummyStream() -> UInt32? {
         guard lastStream < 1 << 30 else { return nil }
         let (stream, outputEnd, eventCount): (HTTP2StreamID, Int, Int) = (
@@ -120,15 +121,16 @@ final class HTTP2Codec {
 
     func flush() { channel.pipeline.syncOperations.flush() }
 
-    /// Writes a GOAWAY frame directly, bypassing SwiftNIO. If SwiftNIO sent the frame, it would treat data on a stream that the
-    /// peer opened concurrently as a connection error.
+    /// Writes a GOAWAY frame directly, bypassing SwiftNIO. After sending a GOAWAY itself, SwiftNIO would raise a connection error
+    /// for data on a stream that the peer opened at the same time.
     func sendGoAway(lastStream: HTTP2StreamID, _ code: HTTP2ErrorCode, reason: ByteBuffer = ByteBuffer()) {
         HTTP2FrameAdapter.writeHeader(.goAway, length: 8 + reason.readableBytes, to: &output)
         output.writeMultipleIntegers(Int32(lastStream), UInt32(code.networkCode))
         output.writeImmutableBuffer(reason)
     }
 
-    /// Writes a PING frame directly, because SwiftNIO sees a client's pings only as acknowledgements (see `HTTP2FrameAdapter`).
+    /// Writes a PING frame directly, bypassing SwiftNIO. `HTTP2FrameAdapter` marks a client's pings as acknowledgements, so
+    /// SwiftNIO doesn't answer them.
     func sendPing(_ data: HTTP2PingData, isAck isAnswer: Bool) {
         HTTP2FrameAdapter.writeHeader(
             .ping, length: 8, flags: isAnswer ? HTTP2FrameAdapter.acknowledgement : 0, to: &output)
@@ -136,10 +138,11 @@ final class HTTP2Codec {
         output.writeInteger(data.integer)
     }
 
-    /// Tells a client how many streams it may open. SwiftNIO keeps its own limit, so that a client that hasn't received the new
-    /// value yet isn't disconnected.
+    /// Tells a client how many streams it may open. The limit that SwiftNIO enforces stays unchanged, so that a client isn't
+    /// disconnected before it has received the new value.
     ///
-    /// - Parameter isFirst: whether `output` still starts with the server's initial SETTINGS frame, whose first value is then patched.
+    /// - Parameter isFirst: whether `output` still starts with the server's initial SETTINGS frame. If so, that frame's first
+    ///   value is overwritten instead of sending a new frame.
     func announce(maxConcurrentStreams streamsMaximum: Int, isInitialSettings isFirst: Bool) {
         guard !isFirst else {
             output.setInteger(UInt32(streamsMaximum), at: output.readerIndex + 11)
@@ -200,8 +203,8 @@ final class HTTP2Codec {
             }
         }
 
-        /// Records a frame that SwiftNIO has written. A GOAWAY is dropped and recorded as a failure, because it may claim that no
-        /// stream was processed, and so cause unsafe retries.
+        /// Records a frame that SwiftNIO has written. A GOAWAY from SwiftNIO is dropped and recorded as a failure. Such a frame
+        /// may claim that no stream was processed, which would make the peer retry requests unsafely.
         func wroteFrame(_ frame: HTTP2Frame) {
             if case .goAway(_, let code, _) = frame.payload {
                 codec.failure = code

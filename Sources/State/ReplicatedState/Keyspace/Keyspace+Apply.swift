@@ -1,4 +1,4 @@
-// Applies mutations received from another replica or replayed from disk.
+// Applies mutations to the keyspace that come from another replica or are replayed from disk.
 
 import Primitives
 

@@ -37,8 +37,8 @@ package struct Keyspace {
     var selected = 0
     /// The current time, in milliseconds since 1970.
     var now: Int64 = 0
-    /// The cutoff for expiry: keys whose expiry is before this time have expired. Equals `now`, except under strong consistency,
-    /// where it is `Int64.min` unless the leader is running requests or expiring keys.
+    /// A key counts as expired if its expiry time is before this cutoff. The cutoff normally equals `now`. Under strong
+    /// consistency it is `Int64.min`, so that no key expires, except while the leader is running requests or expiring keys.
     var ends: Int64 = 0
     var dice: CommandRandomGenerator
     /// Whether the command may block. This is false inside a transaction or a script.
@@ -55,7 +55,7 @@ package struct Keyspace {
     var mutationPositions: ContiguousArray<Int> = []
     /// The approximate size of the values in `mutations`, in bytes.
     var mutationBytes = 0
-    /// The value of `mutationBytes` above which overwritten mutations are dropped.
+    /// When `mutationBytes` exceeds this value, recorded string values that a later mutation overwrites are dropped from `mutations`.
     var mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     package var isRecording = true
     /// The total number of changes, whether or not they were recorded as mutations.
@@ -136,7 +136,7 @@ package struct Keyspace {
 
     /// The requirements that the other replicas place on this replica under strong consistency.
     struct PeerRequirements {
-        /// Whether another replica runs release 0.1.0, which would lose consumer groups.
+        /// Whether another replica runs release 0.1.0. Such a replica would lose the consumer groups of streams.
         var hasOlder = false
         /// `wantedEvents` are the classes of keyspace events that the replicas publish. `sharedEvents` are the classes being
         /// recorded in the current log entry.
@@ -177,8 +177,8 @@ struct BlockingCondition {
         /// A blocked XREAD, which returns up to `count` entries after the given ID of a stream.
         case read(after: [ByteString: EntryID], count: Int)
         case readGroup(ConsumerGroupReadOptions)
-        /// A forwarded command, which is sent to the Raft leader again when a key is ready; see StateServer+Group.swift. `group`
-        /// is the consumer group of an XREADGROUP.
+        /// A blocking command that was forwarded to the Raft leader, and is sent there again when one of its keys may be served;
+        /// see StateServer+Group.swift. `group` is the consumer group if the command is XREADGROUP.
         case ask(Value.Kind, group: ByteString?)
 
         var kind: Value.Kind {

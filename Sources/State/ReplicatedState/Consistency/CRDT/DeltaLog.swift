@@ -50,9 +50,9 @@ package struct DeltaLog: Sendable {
         return records[low...]
     }
 
-    /// Drops an origin's deltas up to `counter`, which every replica has.
+    /// Drops the deltas that replica `origin` created, up to `counter`. Every replica already has these deltas.
     ///
-    /// - Parameter least: the log size, in bytes of memory, at which dropping stops.
+    /// - Parameter least: dropping stops once the log uses no more than this many bytes of memory.
     mutating func dropRecords(ofOrigin origin: Int, upTo counter: UInt64, keepingBytes least: Int = 0) {
         guard origin < origins.count else { return }
         while approximateMemorySize > least, origins[origin].head < origins[origin].records.count,

@@ -27,14 +27,15 @@ package struct StateGossip: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case send(InstanceID, [UInt8])
-        /// Append this joined delta to the durable log, before performing the following `apply`.
+        /// This delta was joined (merged) into the store. Append the delta to the durable log before performing the next `apply`
+        /// effect.
         case joined([UInt8])
         /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled
         /// A state transfer has kept these values, because it couldn't tell whether they had been deleted.
         case kept(PossiblyDeletedValues)
         case apply([Mutation])
-        /// A peer may have acknowledged more of this replica's changes; see `peerCount`.
+        /// A peer may have acknowledged more of this replica's changes, so the result of `peerCount` may have changed.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
         /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
@@ -70,8 +71,8 @@ package struct StateGossip: Sendable {
     /// value is the highest such epoch.
     private(set) var usedEpoch: UInt32?
 
-    /// The number of peers up to which repairs aren't rate-limited. With more peers, repairs back off, and only a few replicas
-    /// relay to a peer at a time.
+    /// Repairs (resending of missing deltas) aren't rate-limited up to this number of peers. With more peers, repairs back off,
+    /// and only a few replicas at a time relay deltas to any one peer.
     package var fewPeers = Limits.gossipFewPeers
 
     package init(group: StateGroupID? = nil) { self.group = group }
@@ -82,7 +83,7 @@ package enum GossipRefusal: Error, Equatable, Sendable {
     case join(DeltaApplicationError)
     case unknownPeer
     case tooManyPeers(maximum: Int)
-    /// The peer belongs to another workload or trust domain. A nil group means that it belongs to none.
+    /// The peer belongs to another workload or trust domain. A nil ID means that the replica belongs to no group.
     case otherGroup(StateGroupID?, own: StateGroupID?)
 }
 
@@ -199,7 +200,8 @@ extension StateGossip {
             peers[index].refuses = true
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
-        // Ignore all other messages from a peer that has left, or that hasn't sent an accepted digest: see `ReplicaLifecycle`.
+        // Ignore the remaining message types if the peer has left, or if no digest from the peer has been accepted yet; see
+        // `ReplicaLifecycle`.
         guard store.acceptsChanges(from: peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
@@ -267,8 +269,8 @@ extension StateGossip {
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
             guard let other = peer.replica, other.hash == replica.hash, other != replica else { continue }
-            // Ask a quiet peer for a digest first. Such a peer rarely sends digests on its own, so silence doesn't show that it
-            // is gone.
+            // First ask a quiet peer (one whose liveness is checked by other means) for a digest. Such a peer rarely sends
+            // digests unasked, so its silence doesn't show that it is gone.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
                 sendDigest(makeDigest(of: store), wantsAnswer: true, index, now, &effects)
@@ -288,7 +290,7 @@ extension StateGossip {
         sendPendingDeltas(index, store, &effects)
     }
 
-    /// Joins deltas that were deferred.
+    /// Joins (merges) into the store the deltas that were deferred because one of them was large.
     mutating func joinDeferredDeltas(
         _ deltas: [[UInt8]], from id: InstanceID, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
@@ -328,7 +330,7 @@ extension StateGossip {
             do throws(DeltaApplicationError) { mutations += try store.joinDelta(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
                 if case .disputedEnd = error { startStateTransfer(index, store, now, &effects) }
-                // Stop here, because the following deltas depend on this one. All of them will be sent again.
+                // Stop here, because the following deltas depend on the one that failed. The peer will send all of these deltas again.
                 break
             }
             origins[delta.origin] = store.hasAllChanges(of: delta.origin) ? delta.to : 1

@@ -5,7 +5,7 @@ struct RaftLog {
     private(set) var entries: [RaftEntry]
     /// The entries' approximate size in memory.
     private(set) var byteCount = 0
-    /// The membership at the base, then those that entries set, in order.
+    /// The cluster membership at `base`, followed by each membership that a log entry sets, in log order.
     private var memberships: [(index: UInt64, members: RaftMembership)]
 
     init(base: RaftLogPosition, members: RaftMembership, entries: [RaftEntry] = []) {
@@ -70,7 +70,8 @@ struct RaftLog {
         memberships = [(index, members)] + memberships.filter { $0.index > index }
     }
 
-    /// Returns the latest position at which two logs may agree: the last one whose index and term don't exceed those of `position`.
+    /// Returns the latest position at which this log may agree with a log that contains `position`. That is the last position
+    /// whose index and term don't exceed those of `position`.
     func lastPossibleMatch(with position: RaftLogPosition) -> RaftLogPosition {
         var index = min(position.index, last.index)
         while index > base.index, let term = term(at: index), term > position.term { index -= 1 }

@@ -21,7 +21,7 @@ package struct RaftStorage: Sendable {
         /// The log is readable, but has a gap between its entries, or a snapshot or record that can't be decoded.
         case gapped
         case persisted(through: UInt64)
-        /// Call `beginSavingSnapshot` after performing all other effects of this turn.
+        /// A snapshot is due. Call `beginSavingSnapshot` after performing all other effects of this event loop turn.
         case saveWanted
         /// A snapshot that covers the entries up to this index is on disk.
         case saved(through: UInt64)
@@ -44,7 +44,7 @@ package struct RaftStorage: Sendable {
     private var isGapped = false
     private var purpose: SnapshotPurpose?
     private var written = 0
-    /// A snapshot from the leader that isn't on disk yet.
+    /// A snapshot that was received from the leader and hasn't been written to disk yet.
     private var awaiting: RaftSnapshot?
     /// The most recently appended hard state.
     private var hardState = RaftHardState()
@@ -60,7 +60,8 @@ package struct RaftStorage: Sendable {
         withLog(&effects) { log, out in log.open(effects: &out) }
     }
 
-    /// Appends a record without backpressure, because `RaftCore` has already applied it. Incoming requests are throttled instead.
+    /// Appends a record without backpressure, because `RaftCore` has already applied the record. Backpressure is applied to
+    /// incoming requests instead.
     package mutating func append(_ record: RaftDiskRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {

@@ -24,7 +24,7 @@ extension Keyspace {
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             storeString(value, under: key, at: findItemIndex(key))
-            // Swap the arguments back, because MONITOR and the slow log read them afterwards.
+            // Swap the key and value back into `arguments`, because MONITOR and the slow log read the arguments afterwards.
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             return reply.writeOK()
@@ -71,7 +71,7 @@ extension Keyspace {
             bytes, at: now, hasReplicas: settings.hasReplicas)
         adjustFootprint(by: old.growth)
         if let other = old.otherKind { freeInBackgroundIfLarge(other, elements: other.storedElementCount) }
-        // Record the table's copy of the key, so that the argument's copy can be freed.
+        // Use the hash table's copy of the key in the recorded mutations, so that the copy in the command's arguments can be freed.
         let stored = mutationKey(old.key)
         if old.otherKind != nil {
             record(.delete(stored))
@@ -85,7 +85,8 @@ extension Keyspace {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
             } else if old.otherKind != nil {
-                // The recorded deletion also removes the expiry on the other replicas, so record the retained expiry again.
+                // On the other replicas, the `delete` mutation recorded above also removes the key's expiry. So record the expiry
+                // again.
                 record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }
@@ -217,8 +218,8 @@ extension Keyspace {
 extension HashTable.Entry where Value == Keyspace.Item {
     /// Replaces a value of any type with a string, leaving the expiry unchanged.
     ///
-    /// All steps are in this single method for speed: each access from the keyspace to an item performs uniqueness checks on
-    /// three arrays.
+    /// A single method does all steps for speed. Each separate access from the keyspace to an item would repeat the copy-on-write
+    /// uniqueness checks on three arrays.
     fileprivate mutating func replaceWithString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {

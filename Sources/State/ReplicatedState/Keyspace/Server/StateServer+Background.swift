@@ -8,7 +8,8 @@ struct ServerJobState {
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
     /// Keys that have blocked clients and have gained elements from a change that is still being applied in parts.
     var ready: [(database: Int, key: ByteString)] = []
-    /// Long output by client. One piece is sent per event loop turn, before the connection's other output.
+    /// The unsent part of each client's long output. The server sends one piece per event loop turn, before the connection's
+    /// other output.
     var replies: [ClientID: ArraySlice<UInt8>] = [:]
 }
 
@@ -168,7 +169,8 @@ extension StateServer {
         processWokenClients()
     }
 
-    /// Applies one part of another replica's change, whose keys are locked. Clients blocked on them are served after the last part.
+    /// Applies one part of a change from another replica, while the change's keys are locked. Clients that are blocked on these
+    /// keys are served after the last part.
     mutating func applyPartialChange(_ mutations: [Mutation], isLast: Bool, now: Now) {
         setTime(now)
         keyspace.apply(mutations)
@@ -183,7 +185,7 @@ extension StateServer {
 
     // MARK: Long replies
 
-    /// Returns the next piece of a long output, or nil if the connection has none.
+    /// Removes and returns the next piece of output that is too long to send at once. Returns nil if the client has no such output.
     mutating func nextOutputPiece(for client: StateClient) -> ArraySlice<UInt8>? {
         let size = Limits.stateUnreadReplyBytesMaximum
         if client.output.count > 2 * size, keyspace.large.isEnabled, background.replies[client.id] == nil {
