@@ -43,14 +43,14 @@ package final class PeerAcceptor: @unchecked Sendable {
     /// The number of connections passed to `admit` that the event loop hasn't picked up yet.
     private var waiting = 0
 
-    /// Creates an acceptor. Its thread starts with the first call of `setKeys`.
+    /// Creates an acceptor. The acceptor thread starts with the first call of `setHandshakeKeys`.
     ///
     /// - Parameters:
     ///   - listeners: non-blocking listening sockets, which this object closes.
-    ///   - admit: called on the acceptor thread with a connected socket, which it then owns. It must call `releasePendingConnectionSlot` once it
-    ///     processes the socket.
-    ///   - refuse: called on the acceptor thread just before a socket with an invalid first flight is closed. Unauthenticated
-    ///     peers control how often this happens.
+    ///   - admit: called on the acceptor thread with a connected socket, and takes ownership of the socket. The receiver must
+    ///     call `releasePendingConnectionSlot` once it processes the socket.
+    ///   - refuse: called on the acceptor thread just before a socket with an invalid first handshake message is closed.
+    ///     Unauthenticated peers control how often this happens.
     package init(
         _ listeners: [Int32], capacity: HandshakeLimits = HandshakeLimits(),
         admit: @escaping @Sendable (Int32) -> Void, refuse: (@Sendable (Int32) -> Void)? = nil

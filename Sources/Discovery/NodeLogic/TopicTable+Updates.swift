@@ -1,15 +1,18 @@
-// Delivery of updates to neighbours: through `Gossip` if they support update ids, and otherwise in full as the updates arrive.
+// Delivery of updates to neighbours. A neighbour that supports update IDs gets updates through `Gossip`. Any other neighbour gets
+// each update in full as the update arrives.
 //
 // Theory of operation
 //
-//   A node's first message to a new neighbour is its inventory checksums. A neighbour that sends anything else first, or nothing,
-//   doesn't support ids and is sent everything.
+// A node's first message to a new neighbour holds the checksums of the node's inventory (its stored updates). A neighbour that
+// sends anything else first, or nothing, doesn't support IDs and is sent everything.
 //
-//   With up to about 20 hosts, every neighbour is sent everything. Above that, a new neighbour is sent only what its checksums
-//   show to be missing, and each update is pushed along a tree of links; the other neighbours receive only its id.
+// With up to about 20 hosts, every neighbour is sent everything. Above that, a new neighbour is sent only the updates that its
+// checksums show to be missing. Each new update is then pushed along a tree of connections, and neighbours outside the tree
+// receive only its ID.
 //
-//   In a large domain, all hosts store the announcements that any host listens to, so that any two hosts can compare their
-//   inventories. An update is accepted on the basis of its own signature and ordering; its id only identifies the bytes.
+// In a large domain, all hosts store the announcements of every topic that any host subscribes to, so that any two hosts can
+// compare their inventories. An update's own signature and ordering decide whether it is accepted; its ID only identifies the
+// bytes.
 
 import Identity
 import Overlay
@@ -51,7 +54,8 @@ extension TopicTable {
         runGossip(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
     }
 
-    /// Switches gossip between full updates and digests after the number of hosts has changed.
+    /// Adapts gossip after the number of hosts has changed. A small domain sends full updates to all neighbours, and a large one
+    /// sends only update IDs (digests) to some.
     mutating func updateGossipMode(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
         let least = Limits.hostsAllConnected - (updates.usesDigests ? Limits.hostsSparedLess : 0)
@@ -85,7 +89,7 @@ extension TopicTable {
         }
     }
 
-    /// Spreads the stored announcements on topics that have just gained their first listening host.
+    /// Gossips the stored announcements again for those of `topics` that no host subscribed to until now.
     mutating func spreadNewlyWantedTopics(_ topics: HostTopicFilter, at now: Now, effects: inout [Effect]) {
         let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
@@ -164,7 +168,8 @@ extension TopicTable {
                 .have(missing.filter { updates.subject(ofUpdate: $0) == nil }), neighbour, at: now,
                 effects: &effects)
         case .have(let ids):
-            // Drop the IDs of updates that this node has seen but `Gossip` has forgotten. `Gossip` would treat them as missing.
+            // Drop the IDs of updates that this node has already seen but that `Gossip` no longer remembers. Otherwise `Gossip`
+            // would treat those updates as missing.
             let open = ids.filter { updates.subject(ofUpdate: $0) == nil || updates.gossip.isUpdateKnown($0) }
             passToGossip(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
@@ -186,8 +191,8 @@ extension TopicTable {
         }
     }
 
-    /// Adds a neighbour to gossip, and sends it the updates that it lacks. The neighbour's first inventory checksums, `sums`,
-    /// have shown that it supports update IDs.
+    /// Adds a neighbour to gossip, and sends the updates that the neighbour lacks. `sums` holds the first inventory checksums
+    /// that the neighbour sent, which show that it supports update IDs.
     private mutating func addGossipPeer(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {

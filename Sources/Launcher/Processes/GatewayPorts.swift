@@ -1,8 +1,9 @@
-// The host sockets of a gateway (a launch without a program). The launcher opens and closes them at the sidecar's request,
-// because a sidecar can't bind ports below 1024. The sockets stay open while the sidecar is replaced.
+// The host sockets of a gateway (a launch without a program). A sidecar can't bind ports below 1024, so the launcher opens and
+// closes these sockets at the sidecar's request. The sockets stay open while the sidecar is replaced.
 //
-// `mesh forward` opens its own sockets, and sends each over standard input with its `publish` entry. The launcher sends back one
-// byte for each client that wasn't served. The launch exits when `mesh forward` closes its end.
+// `mesh forward` opens its own sockets instead, and sends each one with its `publish` entry to the launcher's standard input,
+// which is a socket. The launcher sends back one byte for each client that wasn't served. The launch exits when `mesh forward`
+// closes its end of that socket.
 
 import Glibc
 import Primitives

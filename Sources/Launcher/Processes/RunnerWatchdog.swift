@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   Every managed launch watches the runner. A runner that exits cleanly deletes its socket, and isn't restarted. A killed runner
-//   leaves the socket behind. The service manager gets the first chance to restart it. Then each launch checks after a different
-//   delay, and the first one starts a new runner. If several start concurrently, a lock lets only one survive.
+// The launcher of every managed workload watches the runner. A runner that exits cleanly deletes its socket, and isn't restarted.
+// A killed runner leaves the socket behind. The service manager gets the first chance to restart the runner. Then each launcher
+// checks after a different delay, and the earliest launcher starts a new runner. If several runners start concurrently, a lock
+// lets only one survive.
 
 import CLinuxShims
 import Glibc

@@ -44,7 +44,7 @@ struct ServiceExitWaiter {
     private func abortAtFirstExit(of services: [ProjectOutline.Service]) throws -> CommandOutput {
         let watched: [ServiceContainer] = try project.containers(of: services)
         let decisive: String? = request.value(.exitCodeFrom)
-        // Collect the jobs whose completion other services wait for, because their successful exit is expected.
+        // Collect the jobs that other services depend on with the condition `completed`. Such a job is expected to exit successfully.
         let jobs = Set(watched.flatMap(\.spec.needs).filter { $0.condition == .completed }.map(\.workload))
         var (cause, remaining): ((name: String, code: Int32)?, Int) = (nil, watched.count)
         try watchExits(watched) { container, code in

@@ -87,7 +87,7 @@ struct GuestTokenAdministration {
         if !draft.document.revocations.contains(where: { $0.subject == .issuer(keyID: id) }) {
             draft.document.revocations.append(PolicyRevocation(.issuer(keyID: id), reason: name))
         }
-        // Roll out the policy first, because it takes effect even if this host's disk is full.
+        // Roll out the new policy before telling the issuer, because the policy takes effect even if this host's disk is full.
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
             try IssuerAdminClient.send(.cancelGuests(tokenID: id), paths)
@@ -127,8 +127,8 @@ struct GuestTokenAdministration {
                 )
             }
             let id: [UInt8] = token.secret.tokenID
-            // Also accept a known token that doesn't match the trust bundle, because the bundle may have changed since the token
-            // was created.
+            // Reject a token only if it doesn't match the trust bundle and its ID is unknown too, because the bundle may have
+            // changed since the token was created.
             if try TrustFiles(paths).map({ token.matchesTrustBundle($0.bundle) }) != true,
                 try !knownIDs().contains(id)
             {

@@ -137,7 +137,8 @@ struct PolicyRuleReader {
         return patterns
     }
 
-    /// Reads the conditions on a certificate. Each is set only if the file gives it.
+    /// Parses the conditions on a workload's certificate, such as `labels`, `version` and `digest`, into `party`. A condition
+    /// that the file omits is left unchanged.
     private func parseConditions(
         _ party: inout PolicyRule.WorkloadMatcher, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {

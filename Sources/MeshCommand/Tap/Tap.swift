@@ -46,7 +46,8 @@ struct FlowRecordTail {
         let files = FlowRecordTail.activeRecordFiles(workload, paths)
         if files.isEmpty {
             let instances = try Instance.instances(matching: workload, in: paths)
-            // Reject another user's workload: root can see its socket here, but its records are in that user's state directory.
+            // Reject another user's workload. Root can see the workload's socket here, but the flow records are in the other
+            // user's state directory.
             guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
                 throw CommandError(
                     "\(workload) and its flow records belong to another user",

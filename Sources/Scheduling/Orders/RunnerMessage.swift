@@ -17,7 +17,7 @@ package enum RunnerRequest: Hashable, Sendable {
     case restart(Slot)
     /// Makes the runner participate in scheduling workloads across the domain's hosts.
     case takePart
-    /// Submits a signed `PlacementOrder` for all hosts.
+    /// Submits a signed deployment order (`PlacementOrder`) that applies to all hosts of the domain.
     case place([UInt8])
     /// Requests the workload's current deployment order; answered by `order`.
     case order(WorkloadName)
@@ -31,15 +31,17 @@ package enum RunnerRequest: Hashable, Sendable {
     case hosts
     /// Asks for the workloads that the hosts of the domain are to run; answered by `placed`.
     case placed
-    /// Wraps a request about orders or hosts, so that it applies to this host's local orders instead of the domain's.
+    /// Wraps a request about deployment orders or hosts, so that the request applies to this host's local deployments instead of
+    /// the domain's.
     indirect case own(RunnerRequest)
     /// Marks this connection as the relay between the runner and the hosts' shared state. From then on, the runner doesn't send
     /// answers on this connection, but entries to write to the shared state.
     case relay
-    /// Delivers an entry of the hosts' shared state. An empty key marks the end of the initial entries.
+    /// Gives the runner an entry of the state that the hosts share. An empty key means that all initial entries have been delivered.
     case told(key: String, value: [UInt8])
-    /// Waits until the runner's revision differs from `after`, and is answered by `revision`. A value of 0 returns immediately.
-    /// The revision increases with each change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
+    /// Waits until the runner's revision differs from `after`; answered by `revision`. If `after` is 0, the answer is immediate.
+    /// The revision is a counter that increases with each change of deployment orders, hosts or instances. Runners up to 0.2.0
+    /// don't support this request, and close the connection.
     case watch(after: UInt64)
     /// Adds a deployment order to this connection's batch. `expecting` is the `digest` of the order that the new one is to replace.
     case stage([UInt8], expecting: UInt64)
@@ -60,7 +62,8 @@ package enum RunnerAnswer: Hashable, Sendable {
     /// The status of each host, and whether it is responding.
     case hosts([HostStatusWithLiveness])
     case placed(PlacedWorkloadList)
-    /// An entry to write to the hosts' shared state. The key `beat` is only broadcast, not stored.
+    /// Asks the receiver to write an entry to the state that the hosts share. An entry with the key `beat` is only broadcast, not
+    /// stored.
     case tell(key: String, value: [UInt8])
     /// The runner's current revision, to pass to the next `watch`.
     case revision(UInt64)

@@ -10,7 +10,7 @@ package struct VolumeCheckRequest: Hashable, Sendable {
         case start
         /// The workload is about to start for the first time since the runner started. The host may have booted from an older disk.
         case firstStart = "first-start"
-        /// The workload is running or has just exited, so its volumes are as its programs left them.
+        /// The workload is running or has just exited, so the volumes' content is what the workload's programs left there.
         case use
         /// The workload was removed.
         case removal
@@ -18,7 +18,7 @@ package struct VolumeCheckRequest: Hashable, Sendable {
 
     /// The hidden subcommand of `mesh` that performs the check. Its argument is the `Trigger`.
     package static let subcommand = "examine-volumes"
-    /// The exit code that means that a volume must not be used. The reason is in the volume's record.
+    /// The exit code with which the check reports that a volume must not be used. The reason is stored in the volume's record.
     package static let heldCode: Int32 = 3
     /// The environment variable that carries the encoded request.
     package static let variableName = "MESH_VOLUMES"
@@ -28,8 +28,8 @@ package struct VolumeCheckRequest: Hashable, Sendable {
     package var workload: WorkloadName
     package var mounts: [Mount]
     package var epoch: UInt64
-    /// `homeMachine` identifies the machine that had the home host's name. `isCopied` and `isProtected` are the volumes' copy and
-    /// protection settings; see `VolumeDataSettings`.
+    /// `homeMachine` is the machine ID of the volumes' home host, which distinguishes that machine from another with the same
+    /// host name. `isCopied` and `isProtected` are the volumes' copy and protection settings; see `VolumeDataSettings`.
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool

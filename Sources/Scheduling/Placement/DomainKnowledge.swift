@@ -13,7 +13,8 @@ struct DomainKnowledge: Sendable {
         /// The factor by which the host has requested longer timeouts; see `HeartbeatRequests.slowdown`.
         var slowdown: UInt64 = 1
         var silenceLimit = Limits.hostSilenceTimeout
-        /// The number of heartbeats received from the host. After a few, its status is known to be from its current run.
+        /// The number of heartbeats received from the host. After a few heartbeats, the stored `HostStatus` is known to be from
+        /// the host's current run.
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
@@ -27,7 +28,8 @@ struct DomainKnowledge: Sendable {
         /// the host status arrives.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
 
-        /// The time at which the host is presumed dead, if its heartbeat is awaited and none arrives.
+        /// The time at which the host will be presumed dead unless a heartbeat arrives. Applies if this host is monitoring the
+        /// heartbeats.
         var deadline: MonotonicTime { heardAt + silenceLimit }
     }
 
@@ -50,14 +52,15 @@ struct DomainKnowledge: Sendable {
     /// For each host whose heartbeats stopped together with those of many other hosts, the time until which that host's
     /// assignments stay valid.
     var held: [String: MonotonicTime] = [:]
-    /// The silent hosts that reserved workloads before shutting down, and whose `Limits.rebootDuration` hasn't passed.
+    /// The hosts that are presumed to be rebooting: each reserved workloads before shutting down, and has been silent for less
+    /// than `Limits.rebootDuration`.
     var rebooting: Set<String> = []
     /// The last time at which a host joined, left, died or came back.
     var changedAt = MonotonicTime(nanoseconds: 0)
     /// Whether a host was added or forgotten since the last decision.
     var areHostsChanged = false
-    /// The hosts whose heartbeats this host is waiting for. Any other host counts as alive until a host that monitors it reports
-    /// otherwise.
+    /// The hosts from which this host expects heartbeats. A host outside this set counts as alive until one of its monitoring
+    /// hosts reports it dead.
     var awaited: Set<String> = []
     /// The ring neighbours that this host monitors, or nil if it monitors all hosts.
     var neighbours: Set<String>?
@@ -66,7 +69,8 @@ struct DomainKnowledge: Sendable {
     /// All other hosts in ring order, starting after this host. Computed on demand, and empty until then.
     var ring: [String] = []
     var anyHeardAt = MonotonicTime(nanoseconds: 0)
-    /// The factor applied to the silence timeouts, which is above 1 while this host is itself running late.
+    /// The multiplier for the timeouts after which a silent host is presumed dead. The value is above 1 while this host's own
+    /// heartbeats are running late.
     var slowdown: UInt64 = 1
     /// The workloads to check for unfilled instance slots, because of changes since the last check.
     var doubts: Set<WorkloadName> = []

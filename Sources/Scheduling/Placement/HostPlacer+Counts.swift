@@ -21,7 +21,7 @@ extension HostPlacer {
                 decideInstanceCount(name, at: now)
             } else {
                 scalers[name] = nil
-                // Keep publishing this host's count until another live host publishes one.
+                // Keep this host's instance count in its host status until another live host publishes a count.
                 if !isNewcomer, publishedInstanceCount(name, excludingSelf: true) != nil {
                     hostStatus.counts[name] = nil
                 }
@@ -32,7 +32,8 @@ extension HostPlacer {
 
     private mutating func decideInstanceCount(_ name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
-        // If no host publishes a count, as after a runner restart, start from the instances that this host already has.
+        // If no host publishes an instance count, as after a runner restart, derive the initial count from the instances that are
+        // assigned to this host.
         let found =
             hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
             ?? 0
@@ -63,7 +64,8 @@ extension HostPlacer {
         return nil
     }
 
-    /// Returns the count from the best-ranked host that publishes one.
+    /// Returns the workload's instance count as published in the live hosts' statuses. If several hosts publish a count, the host
+    /// that comes first in the workload's `HostRanking` wins.
     private func publishedInstanceCount(_ name: WorkloadName, excludingSelf: Bool = false) -> UInt64? {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
         let stated = (others + (excludingSelf ? [] : [hostStatus])).filter { $0.counts[name] != nil }

@@ -1,9 +1,9 @@
 // Rebalancing after a host joins or returns.
 //
-// A host with at least two more instances of a workload than another host hands one over, as in a drain: it
-// stops here once it is ready there. Only one instance in the domain moves at a time, and only after
-// membership has been stable for a minute, so a flapping link moves nothing. Instances with volumes or state
-// never move. Nor do single instances, which may have local data that mesh doesn't know about.
+// If a host has at least two more instances of a workload than another host, it hands one instance over. As in a drain, the old
+// instance stops once the new one is ready. Only one instance in the domain moves at a time, and only after the set of hosts has
+// been stable for a minute, so a flapping network connection moves nothing. Instances with volumes or state never move. Neither
+// does a workload's only instance, because it may have local data that mesh doesn't know about.
 
 import Identity
 import Primitives

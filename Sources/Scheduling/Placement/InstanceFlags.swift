@@ -14,14 +14,14 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let healthy = InstanceFlags(rawValue: 2)
     /// The instance's last run ended with exit code 0.
     package static let succeeded = InstanceFlags(rawValue: 4)
-    /// The instance runs its current spec, and didn't exit immediately after starting.
+    /// The instance runs the current version of its workload's spec, and its program didn't exit immediately after starting.
     package static let settled = InstanceFlags(rawValue: 8)
     /// The instance has exited unexpectedly.
     package static let ended = InstanceFlags(rawValue: 16)
     package static let unhealthy = InstanceFlags(rawValue: 32)
     /// The instance's program has failed, and its spec allows no further start.
     package static let failed = InstanceFlags(rawValue: 64)
-    /// The instance is in a run that must never be started twice, so it isn't handed over to another host.
+    /// The instance's current run must never be started a second time, so the instance isn't handed over to another host.
     package static let once = InstanceFlags(rawValue: 128)
 
     package static let ready: InstanceFlags = [.started, .healthy, .settled]

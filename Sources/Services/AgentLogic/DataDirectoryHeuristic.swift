@@ -26,7 +26,7 @@ package enum DataDirectoryHeuristic {
     private static let dataNames: Set<Substring> = [
         "data", "db", "upload", "uploads", "media", "storage", "attachments",
     ]
-    /// The total size from which any other files in one directory are also treated as data.
+    /// A directory whose files don't otherwise look like data still counts as data if the files total at least this many bytes.
     private static let largeBytes: Int = 1 << 20
 
     /// Returns the outermost directories that appear to hold data, and their sizes.

@@ -5,19 +5,21 @@ import HostSupport
 import Workloads
 
 package struct SiteStatus: Equatable {
-    /// Another host's capabilities and problem, as of the last record exchange with it.
+    /// Another host's capabilities and current problem, as reported in the last exchange of site records (certificates and keys)
+    /// with that host.
     struct PeerStatus: Equatable {
         var hasKeys = false
         var hasLego = false
         var problem = ""
     }
 
-    /// The digest of the host-local sites that Caddy last loaded or failed to load. `domainPlan` and `store` are the
-    /// corresponding digests of the domain's sites and of the records.
+    /// The digest of the host-local sites that Caddy last loaded or failed to load. `domainPlan` is the same for the domain's
+    /// sites, and `store` for the site records (certificates and keys).
     var ownPlan = ""
     var domainPlan = ""
     var store = ""
-    /// Whether the record exchange with the other hosts is complete, apart from hosts that are failing or too slow.
+    /// Whether the site records (certificates and keys) have been exchanged with all other hosts, except hosts that are failing
+    /// or too slow.
     var isShared = false
     /// The error that prevents all sites from being served.
     var problem: CommandError?

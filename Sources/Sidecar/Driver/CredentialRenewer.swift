@@ -20,7 +20,7 @@ final class CredentialRenewer {
 
     init(_ driver: Driver) { self.driver = driver }
 
-    /// Whether a runner started this launch, as shown by the instance number that it sets in the environment.
+    /// Whether a runner started this instance. A runner sets the instance number in the environment.
     var isManaged: Bool { getenv(MeshPaths.instanceNumberName) != nil }
 
     var hasValidCertificate: Bool {
@@ -52,8 +52,8 @@ final class CredentialRenewer {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
-                // Retry with `allowsSharedName`, so that an instance that already had a certificate keeps its name even if other
-                // instances have started since.
+                // Retry with the option to run alongside other instances, so that an instance that already had a certificate
+                // keeps its name even if other instances have started since.
                 requestCredential(allowsSharedName: true)
             case .failure(let failure): handleFailure("\(failure)")
             }
@@ -141,7 +141,8 @@ final class CredentialRenewer {
 
     func reportDraining(then done: @escaping () -> Void) {
         let key = SigningKeyPair(seed: .random())
-        // This request only tells the issuer that the instance is draining. The current certificate stays in use.
+        // The purpose of this certificate request is only to tell the issuer that the instance is draining. The response is
+        // ignored, and the current certificate stays in use.
         issuer.request(
             makeRequest(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key,
             timeout: .seconds(1)

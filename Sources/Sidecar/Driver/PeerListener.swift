@@ -13,7 +13,8 @@ final class PeerListener {
     /// The endpoints to announce to peers, in order of preference.
     var endpoints: [Endpoint] {
         guard !isChosen else { return Array(own.prefix(PeerListener.endpointsMaximum)) }
-        // Callers on this host connect directly. Others use the node's port, or this sidecar's own port if they can reach it.
+        // Callers on this host connect directly over loopback. Callers on other hosts use the node's port, or this sidecar's own
+        // port if they can reach that port.
         let near = own.filter { $0.address.isLoopback }
         let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
@@ -86,8 +87,8 @@ final class PeerListener {
     /// Starts accepting connections from peers that know one of `keys`.
     func acceptPeers(_ keys: HandshakeTagKeys) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
 
-    /// Sets the node's endpoints and relays at which peers can reach this sidecar. The node passes those peers' connections over
-    /// the Unix socket at `path`.
+    /// Sets the endpoints of this host's node, and the relays, through which peers can reach this sidecar. The node hands such
+    /// peers' connections to the sidecar over the Unix socket at `path`.
     ///
     /// - Returns: whether the announced endpoints or relays have changed.
     func updateNodeEndpoints(_ endpoints: [Endpoint], relays: [Endpoint], nodeSocketPath path: String) -> Bool
@@ -105,7 +106,8 @@ final class PeerListener {
         return (node, self.relays) != (endpoints, relays)
     }
 
-    /// Records that the node has disconnected, so that this listener reconnects when the next node reports its endpoints.
+    /// Records that the host's node has disconnected. The next `updateNodeEndpoints` with endpoints then reconnects to the node's
+    /// Unix socket.
     func handleNodeDisconnect() { isGiven = false }
 
     private func handleAccepted(_ socket: Int32) {

@@ -43,7 +43,8 @@ struct OutsideClientRouteBuilder {
         case .client:
             guard keepsRealAddress(client) else { return nil }
             var way = WorkloadRoute.viaMeshNamespace(PortProxyAddress.v4, from: client, to: port)
-            // The route is optional, because a workload that was started without published ports lacks the port proxy's address.
+            // Let the next route be tried if this one fails. A workload that was started without published ports doesn't have the
+            // port proxy's address in its network.
             way.isOptional = true
             return way
         case .standIn:

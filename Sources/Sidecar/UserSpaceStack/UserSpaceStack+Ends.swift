@@ -8,8 +8,8 @@ import SystemIO
 import Workloads
 
 extension UserSpaceStack {
-    /// Passes the state of libslirp's buffers to `StackGate`, so that it can advance the connections that are closing. Must be
-    /// called while `SlirpEpollAdapter` has this round's requested events.
+    /// Passes the state of libslirp's buffers to `StackGate`, so that the gate can continue shutting down the connections that
+    /// are closing. Call this while `SlirpEpollAdapter` holds the events that libslirp requested for this polling round.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
     func advanceClosingFlows(_ slirp: SlirpStack) -> Int32? {
@@ -43,7 +43,8 @@ extension UserSpaceStack {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
         gate.handleSocketHangUp(
             flow, hasError: hasError, hasToWrite: slirp.poll.hasPendingWrite(descriptor), at: .current())
-        // Hide the failure from libslirp. After a failed write, libslirp would send a FIN to the other side or drop buffered data.
+        // Hide the socket's error from libslirp. If libslirp saw a write fail, it would send a FIN to the other side or drop
+        // buffered data.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
             _ = slirp.poll.hideSocketErrorFromSlirp(of: descriptor, hasInput: false)
         }

@@ -13,7 +13,7 @@ package struct Tombstone: Hashable, Sendable {
     package let sequence: UInt64
     /// The `Certificate.hash` of the leaf whose key signs the tombstone.
     package let certificateHash: [UInt8]
-    /// The leaf certificate's expiry, after which no announcement remains to be cancelled.
+    /// The expiry of the sidecar's leaf certificate. After this time, no announcement is left for the tombstone to cancel.
     package let notAfter: WallTime
 
     private var signed: SignedBytes?

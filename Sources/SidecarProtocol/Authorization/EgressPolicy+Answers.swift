@@ -1,17 +1,18 @@
-// Decides how much of the host's DNS answers a workload sees. None of these decisions allows a flow.
+// Decides which parts of the host's DNS answers a workload may see. These decisions concern only DNS, and don't authorize any flow.
 
 import Identity
 import Primitives
 import Workloads
 
 extension EgressPolicy {
-    /// Returns the answer to a query for a name's IPv4 addresses.
+    /// Returns the answer to the workload's query for a name's IPv4 addresses.
     ///
-    /// Many programs try only one address, so blocked addresses are omitted if any address is allowed. If all are blocked, the
-    /// program gets the host's answer, because the addresses may be data: a DNS blocklist answers with 127.0.0.2.
+    /// Many programs try only one address, so blocked addresses are omitted if any address is allowed. If all addresses are
+    /// blocked, the answer includes them anyway, because the program may use them as data. For example, a DNS blocklist answers
+    /// with 127.0.0.2.
     ///
     /// - Parameters:
-    ///   - addresses: the host's answer, without mesh addresses.
+    ///   - addresses: the answer of the host's resolver, without mesh addresses.
     ///   - reachable: the subset of `addresses` that `egress` allows.
     package func dnsAnswer(
         for host: String, addresses: [IPAddress], reachable: [IPAddress], aliases: [String]
@@ -35,17 +36,20 @@ extension EgressPolicy {
 
     /// Returns whether the host's DNS search list is applied to a name.
     ///
-    /// Normally it isn't: the workload's resolver has the same list, and a second search could resolve a name that doesn't exist.
-    /// Listed and single-label names are searched, because the workload may not be allowed to query their expanded forms.
+    /// Normally the list isn't applied: the workload's resolver has the same list, and applying it twice could resolve a name
+    /// that doesn't exist. The exceptions are names listed in `egress` and single-label names, because the workload may not be
+    /// allowed to query those names with a search suffix appended.
     package func usesSearchList(for host: String) -> Bool { isHostListed(host) || !host.contains(".") }
 
-    /// The scopes in which an outside address may be looked up in reverse; empty if there is none.
+    /// Returns the scopes (this host, an attached network, or elsewhere) in which a reverse DNS lookup of an address outside the
+    /// mesh is allowed. The set is empty if the lookup isn't allowed in any scope.
     ///
-    /// The query reaches a name server that the address's owner chooses, so it needs the same permission as a flow to the address.
+    /// The query reaches a name server that the address's owner chooses, so the lookup needs the same permission as a flow to the
+    /// address.
     package func reverseLookupScopes(of address: IPAddress, at now: MonotonicTime) -> Set<AddressScope> {
         let all: Set<AddressScope> = [.host, .link, .elsewhere]
-        // Allow the reverse lookup in all scopes, because `public` already lets every name reach the DNS servers, and `lan`
-        // already allows private networks.
+        // Allow the lookup in all scopes. The egress entry `public` already lets queries for any name reach the DNS servers, and
+        // the entry `lan` already allows private networks.
         if isPublic, !address.isInternal || grants.keys.contains(where: { $0.addresses == .lan }) {
             return all
         }

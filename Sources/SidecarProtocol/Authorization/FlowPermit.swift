@@ -1,15 +1,16 @@
-// A flow's permit: the authorization that every transfer of its bytes requires.
+// A flow's permit: the authorization that every transfer of the flow's bytes requires.
 //
 // Theory of operation
 //
-//   Only `Authorizer.permit` creates permits, because the initializer is private to this file. Every data path first
-//   calls the permit's `authorizeAndCountSent` or `authorizeAndCountReceived`, which compare two integers: the decision epoch in which the
-//   permit was last confirmed, and the current epoch. Any change that could affect a decision increments the epoch.
-//   The sidecar then reauthorizes all live permits before it reads another byte: it confirms those of flows that
-//   are still allowed, and revokes the others. A permit that is overlooked fails closed, because its epoch is old.
+// Only `Authorizer.permit` creates permits, because the initializer is private to this file. The decision epoch is a counter that
+// is incremented by any change that could affect an authorization decision. Every data path first calls the permit's
+// `authorizeAndCountSent` or `authorizeAndCountReceived`. These compare the epoch in which the permit was last confirmed with the
+// current epoch. After an increment, the sidecar reauthorizes all live permits before it reads another byte: it confirms the
+// permits of flows that are still allowed, and revokes the others. A permit that is overlooked fails closed, because its epoch is
+// old.
 //
-//   A gate and its permits belong to one event loop. They are classes because the data path, the flow table and the
-//   records share them.
+// A `DecisionEpochCounter` and its permits belong to one event loop. Both types are classes because the data path, the flow table
+// and the flow records share them.
 
 import Primitives
 
@@ -32,7 +33,7 @@ package final class DecisionEpochCounter {
 
     package init(clock: (() -> MonotonicTime)? = nil) { self.clock = clock }
 
-    /// Increments the epoch, so that every permit stops admitting bytes until it is confirmed again.
+    /// Increments the decision epoch, which invalidates all flow permits. A permit admits no bytes until it is revalidated.
     func advanceEpoch() { epoch = DecisionEpoch(number: epoch.number + 1) }
 }
 
@@ -60,7 +61,7 @@ package struct FlowID: Hashable, Sendable, CustomStringConvertible {
 package protocol FlowByteCountSource: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
-    /// The time from the caller's first bytes to the first answer, once known.
+    /// The time between the caller's first bytes and the callee's first response, or nil until that time is known.
     var answerLatency: MonotonicTime.Duration? { get }
 }
 

@@ -15,7 +15,7 @@ package struct DialTarget: Hashable, Sendable {
     package var topic: TopicID
     /// The wire protocol versions that the peer's announcement lists.
     package var versions: ClosedRange<UInt8>
-    /// The target instance, if it may be running on this host and so be reachable by a shorter path.
+    /// The ID of the instance to dial. Set if the instance may be running on this host, where a shorter path could reach it.
     package var instance: InstanceID?
 
     package init(

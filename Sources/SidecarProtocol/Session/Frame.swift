@@ -37,8 +37,8 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case policy = 0x80
     /// The sequence number of the sender's trust bundle.
     case bundle = 0x81
-    /// The callee's port that the stream's subsequent datagrams come from or go to. A peer that doesn't know this frame assumes
-    /// the original port.
+    /// Sets the callee port that the stream's subsequent datagrams come from or go to. A peer that doesn't know this frame type
+    /// assumes the stream's original port.
     case port = 0x82
     /// Accompanies the descriptor of the stream's connection. Used only between sidecars on the same host.
     case socket = 0x83
@@ -48,7 +48,8 @@ package enum FrameType: UInt8, Hashable, Sendable {
     /// The sender's `InstanceAddressInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
     /// address.
     case instance = 0x85
-    /// Announces that the sender keeps delivering a stream's data after its END frame, even after a RESET or the end of the session.
+    /// Announces a capability: once a stream's END frame has arrived, the sender of this frame keeps delivering the stream's
+    /// data, even if a RESET follows or the session ends.
     case finishesStreams = 0x86
 }
 
@@ -95,7 +96,7 @@ package struct FrameHeader: Hashable, Sendable {
 ///
 /// Small frames from all streams accumulate here during an event loop iteration, and are sent in one record.
 struct PendingFrames {
-    /// A pending record: where its plaintext ends in `bytes`.
+    /// Marks where the plaintext of a record that awaits encryption ends in `bytes`.
     struct PendingRecord {
         var end: Int
         /// Whether this is the last record to be encrypted with the current sending key.

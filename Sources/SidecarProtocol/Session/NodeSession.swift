@@ -40,7 +40,8 @@ package struct NodeSession {
     package private(set) var peerIssuer: Certificate?
     /// Whether either end is a guest container. Valid once the session is established.
     package private(set) var hasGuest: Bool = false
-    /// Statements about managers from the peer's handshake, even if the peer wasn't trusted. They are unverified.
+    /// The encoded `ManagerStatement`s (signed changes to the domain's managers) that the peer sent in its handshake. They are
+    /// unverified, and are set even if the peer wasn't trusted.
     package private(set) var offeredStatements: [[UInt8]] = []
     /// The other host's certificate and its time, from the handshake. Also set if the handshake failed only because of clock skew.
     package private(set) var peerClock: (host: Certificate, time: WallTime)?
@@ -53,7 +54,8 @@ package struct NodeSession {
     private var lastSent: MonotonicTime
     private var lastHeard: MonotonicTime
     private var end: MonotonicTime?
-    /// The rate limit on received records. It allows a burst as large as a full announcement store, and then a low steady rate.
+    /// The rate limit on received records. The limit allows a burst large enough to transfer a full announcement store, and then
+    /// a low steady rate.
     private var allowance = TokenBucket(
         burst: Limits.nodeRecordsBurst, perSecond: Limits.nodeRecordsPerSecond)
 

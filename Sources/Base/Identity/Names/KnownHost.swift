@@ -16,8 +16,8 @@ package struct KnownHost: Hashable, Sendable {
     package var isOwn = false
     /// The ids of the host's operator key and policy key; empty if the host has neither.
     package var keyIDs: [[UInt8]] = []
-    /// The workloads that the host's issuer certificate allows; empty if unknown. This field and `readsSealedOrders` are saved in
-    /// the node's known-hosts file, but not sent to its clients.
+    /// The workload names that the host's issuer may certify; empty if unknown. This field and `readsSealedOrders` are saved in
+    /// the node's known-hosts file, but not sent to the node's clients.
     package var names: [IdentityPattern] = []
     /// Whether the host can read encrypted deployment orders, according to its announcement.
     package var readsSealedOrders = false

@@ -1,12 +1,13 @@
-// The multi-platform registry index that a deployment order's image came from. A host with another CPU architecture runs that
-// index's image for its own platform.
+// Describes the multi-platform image index (manifest list) in the registry from which a deployed image came. A host with a
+// different CPU architecture runs the image that the index lists for the host's own platform.
 
 import Primitives
 
 package struct MultiPlatformImageInfo: Hashable, Sendable {
     /// The CPU architecture of the deployment order's image, as images name it, such as `amd64`.
     package var architecture: String
-    /// The digest of the index that the tag resolved to in its registry; empty for an image that was built or imported.
+    /// The digest of the multi-platform index that the image's tag resolved to in the registry. Empty for an image that was built
+    /// or imported.
     package var index: String
     /// The architectures for which the registry has this version of the image.
     package var platforms: [String]

@@ -12,12 +12,14 @@ package struct VirtualAddressDirectory: Sendable {
         package var description: String { (label.map { "instance \($0) of " } ?? "") + "\(workload)" }
     }
 
-    /// The number of salts to try. With hundreds of instances, every one of these salts may give an address collision.
+    /// The number of salts to try when deriving a workload's instance addresses. With hundreds of instances, all of these salts
+    /// may cause an address collision.
     private static let saltsMaximum: UInt16 = 256
 
     private let domain: TrustDomainID
     private let hosts: [String]
-    /// The owners of each address, keyed by the address in the original range (198.18.0.0/15).
+    /// The workloads and instances that own each address. The key is the address as it appears in the range 198.18.0.0/15
+    /// (`VirtualAddressRange.original`).
     private var holders: [UInt32: [AddressOwner]] = [:]
 
     package init(domain: TrustDomainID, hosts: [String], specs: [WorkloadSpec]) {
@@ -53,8 +55,8 @@ package struct VirtualAddressDirectory: Sendable {
         }
     }
 
-    /// Returns a salt that gives each instance a free address. Prefers the `former` salt, because changing it requires a restart.
-    /// If every salt collides, returns `former` or 0.
+    /// Returns a salt from which each instance of the workload derives an unused address. Prefers the `former` salt, because
+    /// changing the salt requires a restart. If every salt causes a collision, returns `former`, or 0 if that is nil.
     package func collisionFreeSalt(for spec: WorkloadSpec, preferring former: UInt16?) -> UInt16 {
         let own: UInt32 = VirtualAddressTable.preferredAddress(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
@@ -68,7 +70,7 @@ package struct VirtualAddressDirectory: Sendable {
         return (0..<VirtualAddressDirectory.saltsMaximum).first(where: isFree) ?? former ?? 0
     }
 
-    /// The address collisions: for each address with several owners that include an instance, that instance and another owner.
+    /// The address collisions that involve an instance. Each element names the instance and another owner of the same address.
     package var collisions: [(instance: AddressOwner, other: AddressOwner)] {
         holders.filter { $0.value.count > 1 }.sorted { $0.key < $1.key }.compactMap { _, all in
             guard let index = all.lastIndex(where: { $0.label != nil }) else { return nil }
@@ -76,7 +78,8 @@ package struct VirtualAddressDirectory: Sendable {
         }
     }
 
-    /// Returns the owners of a virtual address, which may be in either half of any mesh range.
+    /// Returns the owners of a virtual address. Only the last 16 bits matter, so the address may be in either /16 half of any of
+    /// the mesh's /15 ranges.
     package func owners(of address: UInt32) -> [AddressOwner] {
         holders[VirtualAddressRange.original.first | address & 0xFFFF] ?? []
     }

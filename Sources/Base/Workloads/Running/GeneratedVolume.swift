@@ -1,8 +1,8 @@
-// Volumes that mesh generates from secrets, configs and read-only files. Only these are embedded in deployment orders.
+// Volumes that mesh generates from secrets, configs and read-only files. Only these volumes are embedded in deployment orders.
 //
-// Releases up to 0.2.0 also embedded users' small volumes in orders, if a service mounted them read-only. Such files are
-// *frozen*: they show the volume as it was at that apply. An order doesn't record where a file came from, so the two kinds are
-// distinguished by name.
+// Releases up to 0.2.0 also embedded a user's small volume in the deployment order, if a service mounted the volume read-only.
+// The files of such a volume are *frozen*: they show the volume as it was when the workload was applied. A deployment order
+// doesn't record where a file came from, so generated and frozen volumes are distinguished by name.
 
 import Identity
 import Primitives
@@ -58,7 +58,7 @@ extension WorkloadSpec {
                 .keys)
     }
 
-    /// The users' volumes whose files an earlier release embedded in the spec (frozen volumes), as `NAMESPACE/NAME`.
+    /// The frozen volumes, as `NAMESPACE/NAME`. A frozen volume is a user's volume whose files an earlier release embedded in the spec.
     package var frozenVolumes: Set<String> {
         Set(Set(files.map(\.volume)).subtracting(generatedVolumes).map(qualifiedName(ofVolume:)))
     }

@@ -27,7 +27,7 @@ extension SidecarCore {
         /// - zone: this host's zone, if configured.
         indirect case listening(
             [Endpoint], relays: Set<Endpoint> = [], callable: [Endpoint] = [], zone: Zone? = nil)
-        /// Hosts that can relay to unreachable hosts, and whether this host accepts inbound connections.
+        /// The relays to use for hosts that this host can't reach directly. `isOpen` is whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool = true)
         /// A validated new configuration. The initial configuration is passed to `init`.
         indirect case configuration(WorkloadConfiguration)
@@ -38,7 +38,8 @@ extension SidecarCore {
         /// An announcement, with its leaf and issuer certificates, as encoded.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
-        /// A callback request, with the issuer key ID and the endpoints of the caller's host.
+        /// A caller asks this sidecar to open a reverse connection (callback). The issuer key ID and the endpoints belong to the
+        /// caller's host.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(DNSQueryID, NameServiceQuery)
         /// The operator requests a session with a callee, as if the workload had looked up the callee's name.
@@ -46,12 +47,12 @@ extension SidecarCore {
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionPath = .direct)
-        /// The I/O layer reports every connection attempt that finds no listener.
+        /// From now on, the I/O layer will report every connection attempt that finds no listener.
         case seesRefusedDials
         case dialRefused(RefusedConnection)
         /// The workload has sent an ICMP echo request to this address.
         case pinged(IPAddress)
-        /// A connection attempt or datagram found no listener, and is paused until the core emits `releaseDial`.
+        /// A connection attempt or datagram found no listener. The I/O layer holds it back until the core emits `releaseDial`.
         case dialHeld(HeldDialID, RefusedConnection)
         /// A session's peer has reauthenticated with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
@@ -79,8 +80,8 @@ extension SidecarCore {
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )
-        /// The result of `Effect.probe`. This input is also sent with `isUp: false` before the program starts, to mark the port
-        /// as starting.
+        /// The result of `Effect.probe`: whether the workload's port is up. Before the program starts, the I/O layer also sends
+        /// this input with `isUp: false`, to mark the port as starting.
         case probed(ServicePort, isUp: Bool)
         /// The state store has started. No replica events are emitted before this input.
         case stateBegan
@@ -104,7 +105,8 @@ extension SidecarCore {
         case leaving
         /// The program has exited. Its open flows continue until `stop`.
         case programExited
-        /// Close the flows to this callee and port (nil means all ports), because the program's clients have lost access to the callee.
+        /// Close the outbound flows to this callee and port, because the program's own clients have lost access to the callee. A
+        /// nil port means all ports.
         case cutCalls(WorkloadName, UInt16?)
         /// Whether flow records are about to be dropped.
         case recordsPressed(Bool)

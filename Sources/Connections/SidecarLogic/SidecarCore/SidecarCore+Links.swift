@@ -52,7 +52,8 @@ extension SidecarCore {
         if let rival, isBetterPath(path, than: rival) {
             retireSession(rival, inFavourOf: id, or: rival)
         } else if let rival, isOlderSessionPresumedDead(rival), links[rival]?.replicaPermit != nil {
-            // Keep the old session open, so that replication continues on it until the new session is authorized.
+            // The old session carries state replication. Keep that session open, so that replication continues until the new
+            // session is authorized.
             retireSession(rival, inFavourOf: id, or: rival)
         } else if let rival, isOlderSessionPresumedDead(rival) {
             failOver(rival, to: id)
@@ -93,8 +94,9 @@ extension SidecarCore {
         return initiatorPublicKey(first).lexicographicallyPrecedes(initiatorPublicKey(second)) ? new : old
     }
 
-    /// Stops opening flows on `loser`, and closes that session once it has no flows. Open flows continue, and the peer may open
-    /// more until it sees the winning session.
+    /// Stops opening flows on the session `loser`, and closes that session once it has no flows. The winner is whichever of
+    /// `first` and `second` isn't `loser`. Open flows continue, and the peer may open more flows on `loser` until it sees the
+    /// winner.
     mutating func retireSession(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
         let winner = loser == first ? second : first
         links[loser]?.isRetired = true
@@ -276,7 +278,7 @@ extension SidecarCore {
         case .policy(let message): handlePolicyMessage(message, from: .link(id))
         case .instance(let statement): handleInstanceAddressInfo(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
-        // Ignore these frames, because the link layer handles them itself, like datagrams.
+        // Ignore these frames. The connection layer below the core handles them itself, as it does datagrams.
         case .port, .socket, .account, .borrows, .finishesStreams: break
         case .calls(let interest): handleCalledPorts(interest, queryNumber: nil, on: id)
         case .ask(let interest, let question): handleCalledPorts(interest, queryNumber: question, on: id)
@@ -373,8 +375,8 @@ extension SidecarCore {
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
         handleLoadReport(verdicts.load, on: id)
         let open = mergedPortVerdicts(of: name).filter { $0.verdict != .deny }.map(\.port)
-        // Record denied ports here only if the I/O layer can't report refused connections. Otherwise, a port is recorded when the
-        // program tries to connect to it.
+        // Write flow records for denied ports here only if the I/O layer can't report refused connections. If it can, the record
+        // is written when the program tries to connect to the port.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
             && !seesRefusedDials
@@ -407,7 +409,7 @@ extension SidecarCore {
         let isNew = link.denied.insert(port).inserted
         links[id] = link
         guard isNew else { return }
-        // For a denied flow only the dialled port is known.
+        // For a denied flow only the destination port is known, so the source port is recorded as 0.
         let own = ownAddress.map { Endpoint($0, direction == .inbound ? port.port : 0) }
         let other = addresses?.address(of: peer).map {
             Endpoint(IPAddress(v4: $0), direction == .outbound ? port.port : 0)

@@ -55,8 +55,8 @@ package enum StackCommand: Hashable, Sendable {
     case resetAfterData(FourTuple)
     /// The peer has closed its direction normally, so pass the socket's end of file to the workload as a FIN.
     case finish(FourTuple)
-    /// Announces that this sidecar sends `finish`, and understands `backlog`, `ended` and all egress close reasons. A sidecar of
-    /// release 0.3.0 doesn't.
+    /// Tells the stack that this sidecar sends the `finish` command, and understands the `backlog` and `ended` reports and all
+    /// egress close reasons. A sidecar of release 0.3.0 has none of these abilities.
     case exchangeEnds
     /// Reset the exited workload's connections that lead out of the mesh.
     case abandon
@@ -70,7 +70,7 @@ package enum StackCommand: Hashable, Sendable {
     case revokeRange(EgressRange)
     /// The workload has exited. Process its remaining frames, and reply with `settled` or `backlog`.
     case settle
-    /// Reset this connection, which a previous stack process carried. The tuple's source is the workload.
+    /// Reset this connection, which is left over from a previous stack process. The tuple's source is the workload.
     case disown(FourTuple)
 }
 
@@ -106,7 +106,7 @@ package struct EgressReport: Hashable, Sendable {
         case idle = 3
         /// The workload or the external host reset the connection.
         case reset = 4
-        /// The workload exited, and the sidecar stopped waiting for its remaining bytes to be delivered.
+        /// The workload exited, and the sidecar gave up waiting for the delivery of the workload's remaining bytes.
         case abandoned = 5
     }
 
@@ -133,7 +133,7 @@ package struct StackCounters: Hashable, Sendable {
     /// The number of unsupported frames: IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0
     package var refused: UInt64 = 0
-    /// The number of refused attempts that weren't included in any report.
+    /// The number of refused egress attempts that no `EgressReport` includes.
     package var unreported: UInt64 = 0
 
     package init() {}

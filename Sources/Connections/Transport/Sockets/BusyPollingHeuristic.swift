@@ -2,13 +2,14 @@ import Primitives
 
 /// Decides when the event loop busy-polls briefly before it sleeps.
 ///
-/// Waking an idle processor can take as long as forwarding a small message. While two programs exchange such messages in
-/// lockstep, a sidecar alternately waits for its program and for its peer. It polls for a side whose last four replies came
-/// quickly. Polling stops for bulk transfers, for several busy connections, and when other programs need the processor.
+/// Waking an idle processor can take as long as forwarding a small message. While two programs exchange small messages in
+/// lockstep, a sidecar alternately waits for its program and for its peer. The sidecar polls if the side that it is waiting for
+/// sent its last four replies quickly. Polling stops for bulk transfers, for several busy connections, and when other programs
+/// need the processor.
 package struct BusyPollingHeuristic {
     package static let duration = MonotonicTime.Duration(nanoseconds: 120_000)
     private static let smallBytes = 4 << 10
-    /// The poll duration that counts as a stall. Such a poll has lost the processor to a busy program, and sleeping would have
+    /// A poll that takes this long counts as a stall: the thread lost the processor to a busy program, and sleeping would have
     /// been faster.
     private static let stall = MonotonicTime.Duration.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
@@ -24,7 +25,7 @@ package struct BusyPollingHeuristic {
     private var shortWaits: UInt8 = 0
     private var waitStart = MonotonicTime(nanoseconds: 0)
     private var pauseEnd = MonotonicTime(nanoseconds: 0)
-    /// The remaining stall time, in nanoseconds, that is tolerated before polling is paused.
+    /// How much more time, in nanoseconds, may be lost to stalled polls before polling is paused.
     private var credit = Self.creditMaximum
 
     package init() {}

@@ -36,7 +36,7 @@ protocol NeighboursDelegate: AnyObject {
     var revokedKeyIDs: Set<[UInt8]> { get }
     /// All known hosts, with their current state.
     var hosts: [KnownHost] { get }
-    /// The callees on hosts that this node reaches only through its neighbours.
+    /// The callees that run on hosts which this node can't reach directly, only through a neighbour.
     var indirectCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool
@@ -200,7 +200,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             case .part(let neighbour, let reason): links[neighbour]?.close(reason)
             case .announceOnLAN: announceOnLAN()
             case .tell(let seed, let problem):
-                // Log failures of addresses from the DHT at debug level, because anyone can publish one there.
+                // If the address came from the DHT, log the failure only at debug level, because anyone can publish an address in
+                // the DHT.
                 let isFound =
                     internet?.isDiscoveredAddress(seed) == true && !configuration.seeds.contains(seed)
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
@@ -424,7 +425,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 at: MonotonicTime.current()))
         if let seed = link.seed { internet?.recordConnection(seed) }
         delegate.handleNeighbourEvent(.neighbourCame(link.neighbour, host: link.hostName))
-        // An inbound connection already proves that the neighbour can reach this host.
+        // A connection without a seed address is inbound, which already proves that the neighbour can reach this host.
         if link.seed == nil { reach.recordProbe(by: link.neighbour, isReached: true) }
         reportLinkState(link, isLinked: true)
         guestTokens.handleNeighbourConnected(link.neighbour)

@@ -114,8 +114,8 @@ package final class DirectoryWatch {
 
     // MARK: Mounts
 
-    /// Returns the mounts above and beneath these paths. inotify doesn't report new mounts, so they can be detected only by
-    /// comparing such lists. Throws if a file system doesn't report all changes.
+    /// Returns the mounts that contain `paths` or lie beneath them. inotify doesn't report new mounts, so a caller can detect one
+    /// only by comparing the results of two calls. Throws if a file system doesn't report all changes.
     package static func watchableMounts(of paths: [String], in table: [MountTable.Entry]) throws
         -> [MountTable.Entry]
     {

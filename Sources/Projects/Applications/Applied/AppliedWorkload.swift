@@ -53,7 +53,7 @@ package struct AppliedWorkload {
         return volumes.filter { !generated.contains($0) }
     }
 
-    /// The spec with only its data volumes, which determine the workloads that must share a host.
+    /// A copy of the spec whose `volumes` are only the `dataVolumes`. The data volumes determine which workloads must share a host.
     package var specWithDataVolumes: WorkloadSpec {
         var spec: WorkloadSpec = spec
         spec.volumes = dataVolumes
@@ -67,7 +67,8 @@ extension AppliedWorkload {
     ///   - directory: the program's working directory.
     package init(_ configuration: WorkloadConfiguration, source: String, directory: String) {
         var spec: WorkloadSpec = WorkloadSpec(settingsOf: configuration, source: source, directory: directory)
-        // Move `init` and `instance-addresses` out of the embedded config, because hosts that run 0.2.0 must be able to read it.
+        // Store the keys `init` and `instance-addresses` outside the config that is embedded in the spec, because hosts that run
+        // 0.2.0 must be able to read that config.
         var configuration: WorkloadConfiguration = configuration
         if !configuration.images.isEmpty { spec.hasInit = configuration.hasInit }
         let hasInstanceAddresses: Bool? = configuration.hasInstanceAddresses
@@ -76,7 +77,8 @@ extension AppliedWorkload {
         self.hasInstanceAddresses = hasInstanceAddresses
     }
 
-    /// Returns the spec with its config embedded, as stored in a deployment order. See `WorkloadSpec.embedding(_:runningSpec:)`.
+    /// Returns the spec with the workload's config embedded, which is the form that a deployment order stores. `former` is the
+    /// running spec, if any; see `WorkloadSpec.embedding(_:runningSpec:)`.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
         spec.embedding(configuration, runningSpec: former)
     }

@@ -1,4 +1,4 @@
-// Fetches the images of managed workloads before anything is started, so that a wrong image name changes nothing.
+// Fetches the images of managed workloads before any workload is started, so that a wrong image name fails before anything has changed.
 
 import Applications
 import Glibc
@@ -130,7 +130,8 @@ package enum WorkloadImageResolution {
 }
 
 extension AppliedWorkload {
-    /// Applies an image's health check to the services that use the image and share another service's network.
+    /// Applies an image's health check to this workload's member services that use the image. A member is a compose service that
+    /// shares another service's network.
     fileprivate mutating func applyHealthCheckToMembers(usingImage image: String, _ health: HealthCheck) {
         for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
         where program.image.name == image && !member.isUnchecked

@@ -1,4 +1,5 @@
-// The planner's input: the deployment orders and host statuses of the host scope and the domain scope, and the answers to its queries.
+// The planner's input: the deployment orders, the host statuses, and the answers to the planner's queries. Orders and statuses
+// are given for two scopes: this host alone, and the whole domain.
 
 import AgentLogic
 import Identity
@@ -8,7 +9,7 @@ import Primitives
 import Workloads
 
 package struct DomainFacts {
-    /// The facts of the host scope: the deployment orders for this host alone, which is treated as a domain of one host.
+    /// The facts about the deployment orders that apply to this host alone. In this scope, the host is treated as a domain of one host.
     package var own: ScopeFacts
     /// The facts of the domain scope, or nil if this host doesn't participate in a domain.
     package var domain: ScopeFacts?
@@ -16,11 +17,12 @@ package struct DomainFacts {
     package var couldJoin: Bool = false
     /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
     package var operatorNames: [IdentityPattern]?
-    /// The workload names that this host was invited to run. Nil if the host has the root key, or knows of no other host's workloads.
+    /// The workload names that this host's invitation to the domain allows it to run. Nil if this host has the root key, or if it
+    /// knows of no workloads of other hosts.
     package var invitedNames: [IdentityPattern]?
     package var isRoot: Bool = false
-    /// Whether this host may run a gateway. False for a non-root user who uses root's node, and if the host's issuer may not
-    /// certify mesh's internal workloads.
+    /// Whether this host may run a gateway. False in two cases: a non-root user is using root's node, or the host's issuer may
+    /// not certify mesh's internal workloads.
     package var mayRunGateway: Bool = true
     package var answers: [PlanQuestion: PlanAnswer] = [:]
     package var now: WallTime
@@ -50,7 +52,7 @@ package struct DomainFacts {
 package struct ScopeFacts {
     package let scope: OrderScope
     package let view: DomainVolumeView
-    /// The deployment orders that contain a spec, by workload.
+    /// Each workload's deployment order. Orders without a workload spec are omitted.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
     /// Each workload's assignments (the instances that hosts report running) on live hosts.
@@ -83,7 +85,7 @@ package struct ScopeFacts {
 
     /// Returns whether an instance has exited and won't restart automatically, although its workload is meant to keep running.
     ///
-    /// - Parameter includesJobs: whether to include jobs, which otherwise run once per change of their spec.
+    /// - Parameter includesJobs: whether an exited job counts too. Normally it doesn't, because a job runs once per change of its spec.
     func hasExitedInstance(of spec: WorkloadSpec, includesJobs: Bool = false) -> Bool {
         guard !spec.schedule.isSet, let found = assignments[spec.workload] else { return false }
         let hasFailed: Bool = found.contains {

@@ -1,11 +1,11 @@
-// Derives the state of a failover lease from the statuses of the live hosts, and whether it needs a new deployment order.
-// Performs no I/O.
+// Derives the state of a service's failover lease from the statuses that the live hosts report, and decides whether the lease
+// needs a new deployment order. Performs no I/O.
 
 import Workloads
 
 package struct LeaseAssessment: Sendable {
     package enum LeaseHealth: Hashable, Sendable {
-        /// The home host holds the lease, or is about to get it.
+        /// The home host, which stores the service's volumes, holds the lease or is about to get it.
         case sound
         /// Too few voters are responding for any host to get the lease.
         case noMajority
@@ -17,20 +17,20 @@ package struct LeaseAssessment: Sendable {
         case stale(home: String)
     }
 
-    /// The newest set of voters that any of the hosts knows.
+    /// The newest set of the lease's voters that any responding host knows.
     package let voters: LeaseVoters
     /// The voters that are responding.
     package let answering: [String]
     package let isHeld: Bool
     package let verdict: LeaseHealth
-    /// The highest epoch that any of the hosts has voted for.
+    /// The highest epoch of a lease term (see `LeaseTerm`) that any responding host has voted for.
     package let epoch: UInt64
 
     /// Derives the lease's state.
     ///
     /// - Parameters:
-    ///   - term: the term according to the deployment order.
-    ///   - living: the status of the lease on each responding host.
+    ///   - term: the lease's holder and epoch according to the deployment order.
+    ///   - living: the lease status that each responding host reports.
     ///   - off: the hosts that an operator has declared powered off.
     package init(
         _ origin: TakeoverLeaseIdentity, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>

@@ -25,7 +25,7 @@ package struct JobRunRecord: Hashable, Sendable {
     package let state: State
     /// The number of failed attempts.
     package let failures: UInt32
-    /// When the first attempt began or, for a scheduled job, the last scheduled time that was acted on.
+    /// The time at which the run's first attempt began. For a scheduled job, this is instead the last scheduled time that was acted on.
     package let time: WallTime
 
     /// Returns whether this record replaces `other`. A finished record beats an unfinished one, because a finished state is

@@ -13,17 +13,18 @@ extension InstanceSupervisor {
         var next: MonotonicTime?
     }
 
-    /// Returns the state of the instances in `scope`.
+    /// Returns the state of the instances whose deployment orders are in `scope` (this host or the domain).
     ///
     /// - Parameters:
-    ///   - reloading: the slots whose sidecars have yet to confirm a new config.
-    ///   - recording: the workloads whose volumes are still being examined.
+    ///   - reloading: the instance slots whose sidecars haven't confirmed a new config yet.
+    ///   - recording: the workloads whose volumes are still being checked.
     func instanceStates(
         in scope: OrderScope, reloading: Set<Slot> = [], recordingVolumes recording: Set<WorkloadName> = [],
         at now: MonotonicTime
     ) -> InstanceStateReport {
         var launches = InstanceStateReport()
-        // Withhold the `settled` flag while a config reload is unconfirmed, or while the previous version's instance is still present.
+        // Don't report an instance as `settled` while its sidecar hasn't confirmed a config reload, or while an instance of the
+        // workload's previous version is still present.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtraInstance {
             var launch = HostPlacer.LocalInstance(
@@ -36,8 +37,8 @@ extension InstanceSupervisor {
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
-            // Report the instance as stopping until its volumes' state is recorded. Otherwise, files that a user removes right
-            // after `mesh stop` would be attributed to the program.
+            // Report the instance as stopping until the state of its volumes has been recorded. Otherwise, if a user removed
+            // files right after `mesh stop`, the removal would be attributed to the program.
             case .idle where !entry.isWanted && recording.contains(entry.slot.workload):
                 launch.standing = .ending
             // A stopped instance isn't reported. The supervisor retains the instance only for display, and to keep the changes
@@ -118,7 +119,8 @@ extension Limits {
     package static let startedDuration = MonotonicTime.Duration.milliseconds(200)
     /// The time after which a program is considered started even if it has received almost no CPU time.
     static let undecidedStartMaximum: MonotonicTime.Duration = .seconds(30)
-    /// How long a new version's program must run to pass its trial, unless a check confirms it earlier.
+    /// How long the program of a new version must run before the version counts as working. A health or readiness check can
+    /// confirm the version earlier.
     package static let provingDuration = MonotonicTime.Duration.seconds(5)
     /// The number of consecutive failures after which the instance moves to another host, if there is one.
     static let failuresBeforeMove = 3

@@ -22,7 +22,7 @@ package final class HostUpgrade {
     private let directories: MeshDirectories
     private let paths: MeshPaths
     private var installation: InstalledRelease
-    /// The release files that were needed, and so were transferred to this host.
+    /// The release files that had to be transferred to this host for the upgrade.
     private var files: [ReleaseFile] = []
     /// The systemd unit that ran each daemon before the upgrade.
     private var units: [Controller.Daemon: String] = [:]
@@ -31,7 +31,8 @@ package final class HostUpgrade {
 
     package static func runIfRequested(_ words: [String]) {
         guard words.count == 2, words[0] == subcommand else { return }
-        // Move the lock from standard input to a close-on-exec descriptor, so that no program started here holds it.
+        // Standard input holds the upgrade's lock. Move the lock to a close-on-exec descriptor, so that programs started from
+        // here don't inherit it.
         _ = mesh_close_range(3, .max)
         _ = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)
         dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
@@ -146,8 +147,8 @@ package final class HostUpgrade {
 
     // MARK: Files
 
-    /// Saves the current release for a rollback. An upgrade that is repeated, or resumed to replace the leader sidecars, retains
-    /// the release saved by its first attempt.
+    /// Saves the current release for a rollback. If the upgrade is repeated, or is resumed to replace the sidecars that lead a
+    /// strong state, the release that the first attempt saved is retained.
     private func savePreviousRelease() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)
@@ -157,7 +158,8 @@ package final class HostUpgrade {
         guard !isKept || !files.isEmpty else { return }
         var sources: [ReleaseFile: String] = [:]
         for file in ReleaseFile.executables { sources[file] = file.path(in: installation.directory) }
-        // If the new release is already installed, copy the previous executables from the processes that still run them.
+        // If the new release is already installed, the previous executables are no longer in the installation directory. Copy
+        // them from the processes that still run them.
         let own = try installation.findOutdatedProcesses().sidecars.first {
             $0.instance.directory.hasPrefix(paths.instancesDirectory + "/")
         }
@@ -268,16 +270,16 @@ package final class HostUpgrade {
             throw CommandError("\(file.rawValue) did not stop", fix: "check process \(process)")
         }
         try start(daemon)
-        // Wait for the daemon to reconnect. New sidecars need the node to find their callees, and the next host's upgrade needs
-        // this host's heartbeat.
+        // Wait for the restarted daemon to reconnect to the other hosts. New sidecars need the node to find their callees, and
+        // the upgrade of the next host needs this host's heartbeat.
         if isLinked { _ = try RunningNodeClient(directories).waitForNeighbour(within: 30) }
         if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
         reportProgress("\(file.rawValue) has restarted")
     }
 
     private func start(_ daemon: Controller.Daemon) throws {
-        // Use the unit only if it belongs to this daemon. A node that an earlier release started is in the runner's cgroup, and
-        // so appears to belong to the runner's unit.
+        // Use the systemd unit only if it belongs to this daemon. If an earlier release started the node, the node is in the
+        // runner's cgroup, and so appears to belong to the runner's unit.
         if let name = units[daemon], (daemon == .runner) == (name == "mesh-runner.service") {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
             let unit = ServiceUnit(name)

@@ -1,11 +1,12 @@
-// Finds published ports that other hosts can't reach. Docker's ports pass through a firewall's forward chain and mesh's through
-// its input chain, so a port that worked under Docker may be closed.
+// Finds published ports that other hosts can't reach. Docker's ports pass through a firewall's forward chain, and mesh's ports
+// through its input chain, so a port that worked under Docker may be closed.
 //
 // Theory of operation
 //
-//   As root, this host's rules are read. In a domain the hosts also probe each other's TCP ports, which detects firewalls outside
-//   the hosts and works without root. A failed probe is reported only if the same address responds at its node's port, or if that
-//   host's rules explain it, because hosts behind a router can't reach each other at all.
+// If the check runs as root, it reads this host's firewall rules. In a domain the hosts also probe each other's TCP ports, which
+// detects firewalls outside the hosts and works without root. Hosts behind a router can't reach each other at all. So a failed
+// probe is reported only if the node's port responds at the same address, or if the probed host's firewall rules explain the
+// failure.
 
 import AgentLogic
 import HostClient

@@ -50,8 +50,8 @@ package struct CertificateOrder {
     /// has forced a renewal.
     func needsCertificate(in store: SiteRecordStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
-        // Ignore a creation time in the future. A host whose clock was months ahead may have recorded a time near or after the
-        // certificate's expiry, which would delay the renewal.
+        // Ignore the record's creation time if that time is in the future. A host whose clock was months ahead may have recorded
+        // a time near or after the certificate's expiry, and using that time would delay the renewal.
         var dated: SiteCredentialRecord = held
         if held.time > now { dated.time = held.begin }
         return now >= dated.renewsAt || store.lastOrderAttempt(for: name)?.isForced == true
@@ -65,7 +65,7 @@ package struct CertificateOrder {
         if let held = store[.certificate, name], held.end > now {
             pause = min(pause, max(3_600, (held.end - now) / 4))
         }
-        // Use the absolute difference, because the clock of the host that recorded the failure may be ahead.
+        // Use the absolute time difference, because the failure may have been recorded by a host whose clock is ahead.
         return abs(now - failure.time) >= max(pause, failure.end - failure.time)
     }
 

@@ -100,8 +100,8 @@ struct RestoreCheck {
         try launchTrial(configFile: file)
     }
 
-    /// Redirects bind mounts and image-declared volumes to the restored data. A mount of a volume's subdirectory remains a
-    /// read-only host directory.
+    /// Makes the bind mounts and the volumes that the image declares use the restored data. A mount of a volume's subdirectory
+    /// isn't redirected, and remains a read-only host directory.
     private func redirectMounts(in image: inout ImageSettings, of program: String) {
         guard !image.name.isEmpty else { return }
         for mount in spec.mounts

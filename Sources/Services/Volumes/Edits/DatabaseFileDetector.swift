@@ -60,8 +60,8 @@ struct DatabaseFileDetector {
         if DatabaseFileDetector.textPrefixes.contains(where: name.hasPrefix) { return true }
         if DatabaseFileDetector.configEndings.contains(where: name.hasSuffix) { return false }
         if let head { return head.isEmpty || head.contains(0) }
-        // Protect existing directories, because a database needs even its empty directories. Also protect new files that the
-        // database could mistake for a log or a table.
+        // Count an existing directory as part of the database, because a database needs even its empty directories. Also count a
+        // new file that the database could mistake for a log or a table.
         return exists(path) || depth < parts.count - 1 || name.first?.isNumber == true
     }
 

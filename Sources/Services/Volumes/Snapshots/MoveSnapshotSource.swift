@@ -1,10 +1,10 @@
-// Takes the snapshots for moving volumes, even if the disk is full or the service is too busy to pause.
+// Takes the snapshots with which volumes move to another host, even if the disk is full or the service is too busy to pause.
 //
 // Theory of operation
 //
-//   A move begins with ordinary snapshots. After a snapshot fails, the move stores only an index, outside the volumes' disk,
-//   and sends blocks directly from the volumes. While the service runs, these snapshots are inconsistent drafts: the other
-//   host retains their new files for the last pass, but leaves its copy unchanged.
+// A move begins with ordinary snapshots. After a snapshot fails, each later snapshot consists only of an index, stored outside
+// the volumes' disk, and the blocks are sent directly from the volumes. While the service runs, such snapshots are inconsistent
+// drafts. The receiving host retains a draft's new files for the move's last pass, but leaves its copy of the volumes unchanged.
 
 import Workloads
 
@@ -15,15 +15,16 @@ package final class MoveSnapshotSource {
 
     deinit { live?.remove() }
 
-    /// Takes the move's next snapshot.
+    /// Takes the next snapshot of the volumes that are being moved.
     ///
-    /// - Parameter all: all the group's volumes, including those that don't exist yet.
+    /// - Parameter all: all volumes of the volume group, including volumes that don't exist yet.
     func takeSnapshot(of volumes: [String], groupVolumes all: [String], tries: Int, _ paths: MeshPaths) throws
         -> Snapshot?
     {
         if live == nil, let own = try? SnapshotStore(.own, of: all, in: paths) {
             if let snapshot = try? Snapshot(of: volumes, in: own, tries: tries, paths) { return snapshot }
-            // Recreate the store's directory, because the move's receipt is written there.
+            // Recreate the snapshot store's directory, because the move writes its receipt file there. The receipt shows that the
+            // other host received all data.
             try? own.createDirectories()
         }
         let store = try live ?? SnapshotStore(.live, of: all, in: paths)

@@ -8,7 +8,8 @@ import Images
 import SystemIO
 
 enum SnapshotUnpacking {
-    /// The output with which the worker reports that it has synced each entry itself.
+    /// The output that the unpacking subprocess prints if it has synced each entry to disk. Without this output, the caller syncs
+    /// the whole file system.
     private static let syncedReport: [UInt8] = Array("synced\n".utf8)
     /// The maximum number of entries to sync individually. For more, syncing the whole file system is faster.
     private static let singleSyncsMaximum: Int = 256

@@ -1,10 +1,10 @@
-// The upstream connections that carry the requests of one client connection. In the server's sidecar this is the connection to
-// the program. In the client's sidecar there is one per instance in use. Upstreams are never shared between client connections,
-// so they keep the client's address and close with its connection.
+// The upstream connections that carry the requests of one client connection. In the server's sidecar, the upstream is the
+// connection to the program. In the client's sidecar, there is one upstream for each server instance in use. Client connections
+// never share upstreams, so an upstream keeps its client's address and closes with the client's connection.
 //
 // In many servers an HTTP/1 connection occupies a worker even while idle. So a client connection normally has one upstream, and
-// stays with its instance while that keeps the load balanced. Only a client with fewer connections than the callee has instances
-// keeps spare upstreams, so that its requests still rotate among them.
+// keeps using the same instance as long as the load stays balanced. The exception is a client with fewer connections than the
+// callee has instances: it keeps spare upstreams, so that its requests still rotate among the instances.
 
 import Identity
 import Primitives
@@ -14,7 +14,7 @@ import SidecarProtocol
 final class SharedRequestBalancer {
     var balancer: RequestBalancer
     fileprivate var connectionCount: Int = 0
-    /// The total number of HTTP/1 upstreams beyond the first of each connection.
+    /// The total number of spare HTTP/1 upstreams. A spare is any upstream of a client connection beyond its first.
     fileprivate var spareCount: Int = 0
 
     init(_ route: RequestRoutingTable) { balancer = RequestBalancer(route) }
@@ -31,7 +31,7 @@ final class UpstreamConnection {
     /// Whether an HTTP/1 request is in progress.
     var isInUse: Bool = false
     fileprivate var requestCount: Int = 0
-    /// The instance to which the balancer currently attributes this upstream.
+    /// The session, and so the callee instance, against which the balancer currently counts this upstream.
     fileprivate var countedLink: LinkID?
     fileprivate var usedAt = MonotonicTime(nanoseconds: 0)
 
@@ -62,11 +62,11 @@ final class UpstreamPool {
     private var wasLastReset: Bool = false
     private var spareCount: Int = 0
 
-    /// How long a spare upstream may stay idle before it is closed. The limit is short because the client doesn't know the
-    /// upstream's age, and so can't avoid the server's idle timeout.
+    /// How long a spare upstream may stay idle before it is closed. The limit is short because the client doesn't know how old
+    /// the upstream is, and so can't avoid sending a request just as the server's idle timeout closes the upstream.
     private static let staleAge: MonotonicTime.Duration = .seconds(1)
-    /// How long the client's connection stays open after the server closes the last upstream. `replacedTimeout` applies instead
-    /// if the instance has left.
+    /// How long the client's connection stays open after the server closes the last upstream. If the server's instance has been
+    /// removed from the balancer, `replacedTimeout` applies instead.
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
     private static let replacedTimeout: MonotonicTime.Duration = .seconds(60)
 
@@ -200,7 +200,7 @@ final class UpstreamPool {
 
     // MARK: Closing
 
-    /// Closes idle upstreams that will get no more requests. An instance that is being replaced waits for them to close.
+    /// Closes idle upstreams that will get no more requests. A server instance that is being replaced waits for its upstreams to close.
     func closeUnused() {
         for upstream in upstreams where upstream.isIdle {
             if !isUsable(upstream) || isUnneededSpare(upstream)

@@ -12,7 +12,7 @@ extension Keyspace {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
-            // Don't remove an expired key while a background job has locked it. Only reads reach this point in that case.
+            // Don't remove an expired key while a background job has locked the key. With such a lock, only read commands get here.
             if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
             removeItem(key, at: index, recording: .expire(mutationKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
@@ -57,7 +57,7 @@ extension Keyspace {
 
     /// Adds a key that must not exist yet, without recording a mutation.
     ///
-    /// - Parameter isNew: false if the key's previous value was just removed, in which case no `new` event is queued.
+    /// - Parameter isNew: whether to queue the keyspace event `new`. Pass false if the key's previous value was just removed.
     @discardableResult
     mutating func addItem(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
         var item = Item(value)

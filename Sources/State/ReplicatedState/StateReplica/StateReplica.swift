@@ -30,14 +30,15 @@ package struct StateReplica {
         case published(ByteString, to: ByteString)
         /// The replica is ready to serve clients.
         case ready
-        /// Reports whether this replica leads its group. A replica reports false when it is ready to shut down cleanly.
+        /// Reports whether this replica is the leader of its Raft group. A replica also reports false to signal that it is ready
+        /// for a clean shutdown.
         case leads(Bool)
         /// The log can't be opened or a change can't be saved, so the process must exit.
         case failed(String)
         case log(LogLevel, String)
         /// A message for the log, and also for the user's terminal if there is one.
         case told(String)
-        /// The current problem of the Raft group under strong consistency, or nil once it is resolved.
+        /// Under strong consistency, reports the Raft group's current problem. Nil means that the problem is resolved.
         case troubled(RaftGroupProblem?)
         case closed
     }
@@ -51,7 +52,8 @@ package struct StateReplica {
         /// A random seed for the keyspace's hashes and random choices.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// The group ID that the workload's files have under the other consistency mode, used to explain a mismatch.
+        /// The group ID that the workload's state files would have under the other consistency mode (strong). Used to explain the
+        /// error if the files on disk don't match.
         package var otherFiles: StateGroupID?
         /// Whether the replica derives its new epoch from the clock at startup (StateReplica+Epochs.swift), instead of
         /// incrementing the last epoch.
@@ -72,7 +74,7 @@ package struct StateReplica {
 
     enum Phase {
         case opening
-        /// The replica is waiting for its new epoch's record to become durable.
+        /// The replica has started a new epoch of its ID, and waits until the log record of that epoch is on disk.
         case beginning(record: UInt64)
         case serving
         /// The replica has announced its shutdown, and makes no more changes.
@@ -89,7 +91,7 @@ package struct StateReplica {
     package internal(set) var log: StateLog
     var phase = Phase.opening
     let settings: Settings
-    /// The highest epoch of this replica that the log contains.
+    /// The highest epoch of this replica's ID that the log contains. Each start of the replica uses a new epoch.
     var lastEpoch: UInt32 = 0
     var epochBegin: Now?
     /// The process exits once this log record is synced to disk. Set when other replicas have seen a later epoch of this replica.
@@ -101,8 +103,8 @@ package struct StateReplica {
     var refusals = RejectionLogLimiter()
     /// Whether a clean shutdown has begun.
     var isLeaving = false
-    /// The backoff state for relaying shutdown announcements. `basis` lists the stopped replicas and the current peers, and
-    /// `rounds` counts the gossip rounds since that list changed.
+    /// The backoff state for relaying announcements that replicas have shut down. `basis` lists the stopped replicas and the
+    /// current peers. `rounds` counts the gossip rounds since `basis` last changed.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
     /// The size of the delta log at which a replica without peers next collects garbage.
     var loneWeight = Limits.loneLogBytes
@@ -138,7 +140,7 @@ package struct StateReplica {
 
     enum RecordType {
         static let delta: UInt8 = 1
-        /// A record of an epoch that this replica has begun: 4 bytes, big-endian.
+        /// The log record that marks the start of a new epoch of this replica's ID. The payload is the epoch: 4 bytes, big-endian.
         static let epoch: UInt8 = 2
         /// A record of a permanently removed replica: the hash of its name, 8 bytes, big-endian.
         static let departure: UInt8 = 3
@@ -271,7 +273,8 @@ extension StateReplica {
         applyStoreCorrections(at: now)
     }
 
-    /// Applies the store's corrections to the keyspace, for example for a sum that rounds differently or overflows in the store.
+    /// Corrects the keyspace where the replicated store computed a different value, for example a sum that rounds differently or
+    /// overflows in the store.
     private mutating func applyStoreCorrections(at now: Now) {
         // Postpone the corrections while a command runs in a background job, because the command's results would overwrite them.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
@@ -289,13 +292,13 @@ extension StateReplica {
         server.apply(mutations, now: now)
     }
 
-    /// Appends a delta to the log without backpressure, because the change is already applied. The backlog is bounded elsewhere,
-    /// by `isDiskBacklogged` and by rejecting writes.
+    /// Appends a delta to the log even if the disk is behind, because the change has already been applied. The log's backlog is
+    /// limited elsewhere: by `isDiskBacklogged`, and by rejecting writes.
     mutating func persistDelta(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
         } catch {
-            // Fail, because the store already has the change, and a reply would confirm a write that a restart loses.
+            // Fail the replica. The store already has the change, so a reply would confirm a write that would be lost on restart.
             effects.append(.failed("cannot save a change: \(error)"))
         }
     }

@@ -7,8 +7,8 @@ import Primitives
 struct RaftLeaderRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
-    /// The index of the last log entry that the sender had applied. The sender hasn't checked its clients' watched keys against
-    /// later entries.
+    /// The index of the last Raft log entry that the sending replica had applied. The replica hasn't checked whether later
+    /// entries change the keys that its clients WATCH.
     var seen: UInt64
     var calls: [ForwardedCalls]
 

@@ -12,8 +12,8 @@ extension StrongReplica {
     /// The kinds of message, as given by the first byte. Kind 2 is `StateReplica.MessageKind.published`.
     enum MessageKind {
         static let hello: UInt8 = 3
-        /// A batch or part of Raft messages: one byte that is 1 if more follows and otherwise 0, the group's time (8 bytes), and
-        /// the data.
+        /// A batch of Raft messages, or a part of a message. The payload is one byte (1 if more follows, otherwise 0), the Raft
+        /// group's time (8 bytes), and the data.
         static let part: UInt8 = 4
         /// From a follower, a notice that it is about to exit. From the leader, the reply that it may do so.
         static let leaving: UInt8 = 5

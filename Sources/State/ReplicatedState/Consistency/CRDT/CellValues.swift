@@ -21,7 +21,7 @@ struct SetMemberPresence: CRDTCellValue {
 
 /// A sorted set's score.
 struct SortedSetScore: CRDTCellValue {
-    /// The score's bit pattern, so that different representations of the same number don't compare equal.
+    /// The score's bit pattern. Comparing bits distinguishes different representations of the same number, such as 0 and -0.
     var bits: UInt64
 
     var value: Double { Double(bitPattern: bits) }
@@ -59,7 +59,8 @@ struct KeyExpiry: CRDTCellValue {
 // MARK: - Values visible to clients
 
 extension CRDTCell<ByteString> {
-    /// Returns the visible value: the winning value, plus the sums of increments if it is an integer or absent. Saturates at 64 bits.
+    /// Returns the value that clients see. The base is the value that wins among concurrent writes. If the base is an integer or
+    /// absent, the replicas' increments are added, and the total saturates at 64 bits.
     func visibleValue(_ replicas: ReplicaTable) -> ByteString? {
         let winner = winningRegister(replicas)
         let sums = contributingSums(replicas)

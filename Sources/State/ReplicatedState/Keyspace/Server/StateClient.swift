@@ -14,7 +14,7 @@ final class StateClient {
     var parser = RequestParser()
     /// Whether all complete requests have been run, so that the connection needs more input to make progress.
     var isHungry = true
-    /// This connection's share of the server's `unreadInput`.
+    /// The bytes that this connection has sent and that haven't been run yet, as counted in the server's total `unreadInput`.
     var unreadInput = 0
     /// Replies and push messages that are waiting to be sent.
     var output: [UInt8] = []
@@ -50,10 +50,11 @@ final class StateClient {
     var asking = PostponedCallsStatus.nothing
     /// Whether reading further requests is suspended until the outstanding ones are answered.
     var isStalled = false
-    /// The deadline of a blocking command, across its retries.
+    /// The time at which the client's blocking command times out. The deadline stays the same when the command is retried.
     var waitDeadline: MonotonicTime?
-    /// The index of the last Raft log entry that the client's output reflects. Under eventual consistency, the number of the last
-    /// background batch of mutations that it reflects. The output is held back until that entry or batch is committed.
+    /// The change that must be committed before the client's output may be sent. Under strong consistency, this is the index of
+    /// the last Raft log entry that the output reflects. Under eventual consistency, it is the number of the last background
+    /// batch of mutations that the output reflects.
     var seen: UInt64 = 0
 
     // MARK: Transactions, blocking and subscriptions
@@ -70,8 +71,8 @@ final class StateClient {
     var channels: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
     var patterns: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
 
-    // Every command reads these fields. Unlike a collection, a plain number in an object is read without the runtime's
-    // exclusivity check.
+    // These fields are plain values because every command reads them. Reading a collection in an object costs a runtime
+    // exclusivity check, and reading a plain number doesn't.
 
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0

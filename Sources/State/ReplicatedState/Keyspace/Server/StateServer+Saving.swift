@@ -13,7 +13,7 @@ extension StateServer {
         keyspace.reply.writeSimpleString("Background saving started")
     }
 
-    /// Rewrites the log by taking a snapshot, which replaces it.
+    /// Implements BGREWRITEAOF by taking a snapshot, which replaces the log.
     mutating func executeBGREWRITEAOF() throws(RedisError) {
         try beginSnapshot()
         keyspace.reply.writeSimpleString("Background append only file rewriting started")

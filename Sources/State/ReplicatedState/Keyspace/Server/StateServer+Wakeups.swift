@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   Redis serves a blocked client before the next command runs. Here, serving it takes another request to the leader. So the
-//   reply to the client that added the element is held until the blocked clients of the same replica have been answered. From
-//   that reply on, no client sees the element. A blocked client on another replica pops it a moment later.
+// When a client adds an element, Redis serves a blocked client before the next command runs. Here, serving the blocked client
+// takes another request to the leader. So the reply to the adding client is held until the blocked clients of the same replica
+// have been answered. After that reply, no client sees the popped element. A blocked client on another replica pops the element a
+// moment later.
 
 import Primitives
 
@@ -24,8 +25,8 @@ struct BlockedClientWakeups {
         var moves = 16
     }
 
-    /// The woken clients whose requests are being sent to the leader again, with the keys that they waited for. Results must not
-    /// depend on this dictionary's order.
+    /// The woken clients, each with the keys that it was blocked on. These clients' requests are being sent to the leader again.
+    /// Results must not depend on this dictionary's iteration order.
     var woken: [ClientID: WokenClient] = [:]
     var held: [HeldLeaderAnswer] = []
 }
@@ -53,8 +54,8 @@ extension StateServer {
         enqueueForRaft(client)
     }
 
-    /// Delivers the leader's answer to a client. The request's changes must already be committed and applied locally. If the
-    /// request woke blocked clients, the answer is held until those are served.
+    /// Delivers the Raft leader's answer to a client. The request's changes must already be committed and applied locally. If the
+    /// request woke blocked clients, the answer is held until the woken clients have been served.
     package mutating func handleLeaderAnswer(_ id: ClientID, _ answer: ForwardedCallsReply, now: Now) {
         setTime(now)
         if wakeups.woken.isEmpty {
@@ -100,7 +101,8 @@ extension StateServer {
         }
     }
 
-    /// Offers the elements that a woken client didn't consume to the next blocked clients, and releases the answers held for it.
+    /// Finishes a client's wakeup. Offers the elements that the client didn't consume to the next blocked clients, and releases
+    /// the answers that were held until this client was served.
     private mutating func completeWakeup(
         _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, nextWaiters next: [ClientID]
     ) {
