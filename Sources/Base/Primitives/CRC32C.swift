@@ -1,6 +1,6 @@
 /// CRC32C: the checksum of iSCSI (RFC 3720, section 12.1), with Castagnoli's polynomial 0x1EDC6F41.
 ///
-/// It is computed eight bytes at a time, by eight tables (Kounavis and Berry 2005: slicing by 8).
+/// The implementation processes eight bytes at a time, using eight lookup tables ("slicing by 8", Kounavis and Berry 2005).
 package enum CRC32C {
     /// Returns the checksum of `bytes`.
     ///

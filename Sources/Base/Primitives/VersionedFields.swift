@@ -9,7 +9,7 @@
 //     - rejects an unknown key that is odd, below 64, or not an unsigned integer,
 //     - preserves every other unknown field, and with it the structure's exact encoding.
 
-/// The format version that wrote a structure, and the lowest version that may read it.
+/// The two format versions in an encoded structure: the version of its writer, and the lowest version that a reader must have.
 package struct StructureVersion: Hashable, Sendable {
     /// The format version that this code writes, which is also the highest minimum reader version that it accepts.
     package static let current: UInt64 = 1

@@ -20,7 +20,8 @@ import SidecarProtocol
 
 /// The topics that the domain's hosts listen to, and the topics that this host has announced to them.
 struct TopicSubscriptions: Sendable {
-    /// Another host's declared subscriptions: the node instance that declared them, and the topics already sent to that host.
+    /// The subscriptions that another host has declared. `instance` identifies that host's node process, and `topics` are the
+    /// topics whose announcements were already sent to that host.
     struct DeclaredTopics: Sendable {
         /// The instance ID in the host's latest announcement; nil before its first announcement.
         var instance: InstanceID?
@@ -28,7 +29,7 @@ struct TopicSubscriptions: Sendable {
     }
 
     var heard: [String: DeclaredTopics] = [:]
-    /// The topics that this host has announced that it listens to; nil until it has announced itself.
+    /// The subscribed topics that this host has announced; nil before this host's first announcement.
     var said: HostTopicFilter?
     /// The time at which to check whether unused topics can be removed from this host's announcement.
     var narrows: MonotonicTime?
@@ -62,7 +63,8 @@ extension TopicTable {
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
             let topics = HostTopicFilter(of: entry.announcement)
             if linked.contains(name) {
-                // Merge the topics, because the announcement from a restarted node's previous run may still be stored.
+                // Merge the topics of all announcements of this host. After its node restarts, the old node's announcement may
+                // still be stored.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
             } else {
                 listeners.others = listeners.others.union(topics)
@@ -100,7 +102,8 @@ extension TopicTable {
         listening.heard[name] = TopicSubscriptions.DeclaredTopics(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // Skip neighbours that gossip with digests. They already store the announcements on every host's topics.
+        // Skip neighbours that gossip with digests (update ids). Such a neighbour already stores the announcements on all topics
+        // that any host subscribes to.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.usesDigests || needsFullUpdates($0)
         }.sorted { $0.number < $1.number }

@@ -12,7 +12,8 @@ struct UpdateIndex: Sendable {
 
     /// The gossip state. While the domain is large, the node sends some neighbours only the ids of updates.
     var gossip = Gossip(isSparing: false, hurries: true)
-    /// The union of all hosts' topics, as far as this node knows. In a large domain, every host stores the announcements on them.
+    /// All topics that any host subscribes to, as far as this node knows. In a large domain, every host stores the announcements
+    /// on these topics.
     var listened = HostTopicFilter()
     /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
     private var subjects: [UpdateID: UpdateSubject] = [:]
@@ -33,9 +34,9 @@ struct UpdateIndex: Sendable {
 
     func subject(ofUpdate id: UpdateID) -> UpdateSubject? { subjects[id] }
 
-    /// Records the subject of an update.
+    /// Records what a seen update is about (its subject).
     ///
-    /// - Parameter held: returns the currently stored updates. When the index is full, all other entries are discarded.
+    /// - Parameter held: returns the updates that the node currently stores. A full index is rebuilt from just these updates.
     mutating func record(
         _ id: UpdateID, _ subject: UpdateSubject, storedUpdates held: () -> [(UpdateID, UpdateSubject)]
     ) {

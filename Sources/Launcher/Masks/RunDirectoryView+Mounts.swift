@@ -36,7 +36,7 @@ extension RunDirectoryView {
         try MountSetup.attach(base, on: place, called: path, isReadOnly: false)
         (mounted, isAttached) = (base, true)
         guard access == .readOnly else { return }
-        // Stack a read-only mount on top. Init continues to write through the writable mount beneath it.
+        // Stack a read-only mount on top. The workload's init process continues to write through the writable mount beneath.
         mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
         try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
     }

@@ -31,14 +31,15 @@ struct HostSysctls {
         return settings
     }
 
-    /// Returns the sysctls to apply in the workload. If the host allows TIME_WAIT reuse, even only on loopback, they are adjusted
-    /// so that the workload can also reuse its ports quickly.
+    /// Returns the sysctls to apply in the workload. If the host allows reuse of ports in TIME_WAIT, even only on loopback, the
+    /// sysctls are adjusted so that the workload can also reuse its ports quickly.
     func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Sysctl] {
         var values = values
         // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.
         if values[HostSysctls.reuse] == "2" { values[HostSysctls.reuse] = "1" }
         let ends = values[HostSysctls.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
-        // Reuse requires TCP timestamps, which libslirp lacks. Instead, limit TIME_WAIT connections to a quarter of the ports.
+        // TIME_WAIT reuse requires TCP timestamps, which libslirp lacks. So with libslirp, cap the number of TIME_WAIT
+        // connections at a quarter of the port range.
         if datapath == .slirp, values[HostSysctls.reuse] == "1", ends.count == 2 {
             let allowed = values[HostSysctls.waitingMaximum].flatMap { Int($0) } ?? .max
             values[HostSysctls.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"

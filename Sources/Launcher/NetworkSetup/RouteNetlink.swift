@@ -31,7 +31,7 @@ final class RouteNetlink {
         _ name: String, peer: String, mtu: UInt32, peerNamespace: Int32
     ) throws(LaunchFailure) -> Int32 {
         guard let link = rtnl_link_veth_alloc() else { throw RouteNetlink.outOfMemory }
-        // Freeing the link frees its peer; the getter took a reference of its own.
+        // Releasing `link` also frees its veth peer. `rtnl_link_veth_get_peer` takes an extra reference, which is released separately.
         defer { rtnl_link_veth_release(link) }
         guard let other = rtnl_link_veth_get_peer(link) else { throw RouteNetlink.outOfMemory }
         defer { rtnl_link_put(other) }

@@ -2,7 +2,8 @@
 ///
 /// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
 struct PendingConnectionExitDelay {
-    /// How long to wait, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the called workloads respond within 2 s more.
+    /// The longest delay of the exit, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the called workloads then
+    /// respond within 2 s.
     private static let timeout: UInt64 = 4_000_000_000
     private static let pause: UInt64 = 2_000_000
 
@@ -12,8 +13,8 @@ struct PendingConnectionExitDelay {
 
     /// Returns whether the launcher may exit now. Prints an error if connections are still undelivered at the timeout.
     mutating func canExit(_ sidecar: SidecarSupervisor, at now: UInt64) -> Bool {
-        // After waiting has begun, also wait for the sidecar to become ready. A sidecar that isn't ready drops its accepted
-        // connections at shutdown.
+        // Once the exit has been delayed, also wait until the sidecar is ready. A sidecar that shuts down before it is ready
+        // drops the connections that it has accepted.
         guard sidecar.hasWaitingCalls || deadline != nil && !sidecar.isReady else { return true }
         let deadline: UInt64 = self.deadline ?? now &+ PendingConnectionExitDelay.timeout
         self.deadline = deadline

@@ -181,7 +181,8 @@ private struct ProjectEjector {
             open.append((volume, state == .other))
         }
         if !isDry { try engine.removeTemporaries() }
-        // If the project was already ejected, load only the missing images, because docker's images may now be newer than mesh's.
+        // If the project was already ejected, load only the images that docker lacks. docker's other images may now be newer than
+        // mesh's.
         try loadImages(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try pauseServices()
@@ -278,8 +279,8 @@ private struct ProjectEjector {
         recordStep("volume", volume.title, "copied to docker's volume \(volume.name)")
     }
 
-    /// Removes this run's copies and resumes the services in mesh. Otherwise the copies would become outdated, and docker compose
-    /// would start with only part of the data.
+    /// Removes the docker volumes that this run has created, and resumes the services in mesh. If those volumes stayed, they
+    /// would become outdated, and docker compose would start with only part of the data.
     private func rollBack(after failure: CommandError) -> CommandError {
         var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome.text)" }
         do {

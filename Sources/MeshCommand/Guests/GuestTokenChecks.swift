@@ -143,6 +143,6 @@ struct GuestTokenChecks {
 }
 
 extension KnownGuest {
-    /// Whether the guest is known to run an earlier release. False if the guest's host is too old to report that.
+    /// Whether the guest is known to run an earlier release of mesh. False if the guest's host runs a release too old to report this.
     fileprivate var isOfEarlierRelease: Bool { !rootKeyID.isEmpty && !renewsAnywhere }
 }

@@ -54,7 +54,7 @@ struct PolicyBeacon: ParsableCommand {
                 link = try PolicyUploader(paths)
                 isTaken = try link?.send(beacon: beacon) ?? false
             }
-            // Keep going if the node has exited, because the next node needs beacons too.
+            // If no node accepted the beacon, keep looping. The node may have exited, and the node that replaces it needs beacons too.
             if isTaken { sent += 1 }
             try printProgress(sent, isTaken)
             if let count, sent >= count { return }

@@ -8,7 +8,8 @@ struct RotationDryRun {
     enum Change {
         /// Only the roots with these key ids will be trusted.
         case roots([String])
-        /// Leaf certificates will chain to this root, which is in every trust bundle from sequence number `bundle` on.
+        /// Leaf certificates will chain to the root with this key id. Every trust bundle with the sequence number `bundle` or
+        /// higher contains that root.
         case issuer(String, bundle: UInt64)
     }
 

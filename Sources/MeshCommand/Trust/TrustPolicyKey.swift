@@ -50,7 +50,8 @@ struct TrustPolicyKey: Command {
         return try saveCertificate(certificate, files.bundle, paths)
     }
 
-    /// Certifies this host's policy key for 365 days with the root on this host. The key is created if it is missing or was revoked.
+    /// Signs a certificate for this host's policy key, valid for 365 days, with the root key on this host. A new policy key is
+    /// created if the old one is missing or was revoked.
     static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(

@@ -1,11 +1,13 @@
 // A deployment order from an operator: run, stop or remove a workload, or change a host's scheduling status.
 //
-//     [ [body, signature], certificate ]          for the domain; both parts as byte strings
-//     [ [body, signature], certificate, seal ]    a redacted outline, with the whole order sealed (`OrderEncryptionLayer`)
-//     [ time, subject, options… ]                 for the host where it was issued, which needs no key
+// An order has one of three encodings:
 //
-// The certificate is of the kind `placement`. A root has signed it, and it names the workloads that its key may deploy. The
-// domain's orders are stored in a state that every host can write. So each host trusts an order only by its signature, and never
+//   [ [body, signature], certificate ]         for the whole domain; both parts are byte strings
+//   [ [body, signature], certificate, seal ]   the body is redacted, and `seal` is the whole order encrypted (`OrderEncryptionLayer`)
+//   [ time, subject, options… ]                unsigned, and only for the host where the order was issued
+//
+// The certificate is of the kind `placement`, is signed by a root, and names the workloads that its key may deploy. The domain's
+// orders are kept in a shared store that every host can write. So each host trusts an order only by its signature, and never
 // replaces a newer order with an older one.
 
 import Identity
@@ -14,7 +16,7 @@ import Workloads
 
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
-        /// Runs the workload, or keeps it stopped. Changing `turn` restarts its programs.
+        /// Runs the workload, or keeps it stopped. `turn` is a restart counter: changing it restarts the workload's programs.
         indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
         /// Sets a host's scheduling status (`open`, `cordoned` or `drained`), and the labels that `hosts:` can select.
@@ -35,13 +37,13 @@ package struct PlacementOrder: Hashable, Sendable {
     package var stopTimeout: MonotonicTime.Duration?
     /// Whether the workload is stopped and this version has never been started.
     package var isUnstarted: Bool = false
-    /// Whether a single instance restarts on its current host, to preserve its changes to the image's files. Only for domain-wide
-    /// orders.
+    /// Whether a workload's single instance restarts on its current host, so that the changes it has made to the image's files
+    /// are preserved. Applies only to domain-wide orders.
     package var restartsInPlace: Bool = false
     /// In an order that removes a host, the key ID of that host's issuer, because another machine may reuse its name later.
     package var hostKeyID: [UInt8]?
-    /// For an order that removes a lost host, the last start time of that host's runner. The time is from the lost host's clock,
-    /// which may have been months ahead.
+    /// In an order that removes a lost host, the time at which that host's runner last started. The time is from the lost host's
+    /// clock, which may have been months ahead.
     package var hostRun: UInt64?
 
     /// For an order that removes a lost host, the cutoff in milliseconds since 1970. The removal applies to any runner of the
@@ -53,7 +55,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package struct Origin: Hashable, Sendable {
         /// The host on which the order was issued.
         package var host: String
-        /// For each host, the issue time of its last order that preceded this one.
+        /// For each host that issued an earlier deployment order in this history, the issue time of its latest such order.
         package fileprivate(set) var predecessors: [String: WallTime] = [:]
 
         /// Creates the origin of an order issued on `host` that replaces the order `last`.
@@ -83,7 +85,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package static func storeKey(of workload: WorkloadName) -> String { "order:run/\(workload)" }
     package static func storeKey(ofHost host: String) -> String { "order:host/\(host)" }
     package static let keyPrefix = "order:"
-    /// The key prefix for the order that was in effect before the last change of the spec.
+    /// The prefix of the store key for a workload's previous deployment order, which was in effect before the spec last changed.
     package static let formerPrefix = "former:"
     /// The scheduling status of a host that was removed from the domain. The statuses that the host published earlier no longer apply.
     package static let removedDuty = "removed"
@@ -96,8 +98,8 @@ package struct PlacementOrder: Hashable, Sendable {
     /// The workload's spec, or nil if the order removes a workload or concerns a host.
     package var spec: WorkloadSpec? { subject.spec }
 
-    /// The issue time of this order's fallback, which is a pre-signed order for the previous spec. If the new version fails
-    /// during its trial period, a host can activate the fallback without a signing key.
+    /// The issue time of this order's fallback: a pre-signed deployment order that rolls back to the previous spec. If the new
+    /// version fails during its trial period, a host can activate the fallback without a signing key.
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
     /// Returns whether the order concerns a different machine that previously had this host's name.
@@ -105,10 +107,10 @@ package struct PlacementOrder: Hashable, Sendable {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
-    /// Returns whether `current` is the order that this order's author expected to replace.
+    /// Returns whether `current` is the deployment order that the author of this order expected to replace.
     ///
-    /// - Parameter digest: the digest of the expected order's subject. Bytes and times can't be compared, because sealing and
-    ///   signing again change them.
+    /// - Parameter digest: the expected order's `subject.digest`. Encoded bytes and issue times can't be compared, because both
+    ///   change when an order is encrypted or signed again.
     package func mayReplace(_ current: PlacementOrder?, expecting digest: UInt64) -> Bool {
         (current?.subject.digest ?? 0) == digest
     }
@@ -301,7 +303,7 @@ extension PlacementOrder {
 }
 
 extension PlacementOrder.Subject {
-    /// The workload's spec if the subject is `run`, whether stopped or not, and otherwise nil.
+    /// The workload's spec in the case `run`, even if the workload is stopped. Nil in the other cases.
     package var spec: WorkloadSpec? { if case .run(let spec, _, _) = self { spec } else { nil } }
 
     package var isStopped: Bool { if case .run(_, true, _) = self { true } else { false } }
@@ -312,7 +314,8 @@ extension PlacementOrder.Subject {
     fileprivate var item: CBOR {
         switch self {
         case .run(let spec, let isStopped, let turn):
-            // Encode a redacted spec (outline) with its own tag, so that earlier releases reject it and never start it.
+            // Give a redacted spec (outline) a separate type tag, 4, so that earlier releases reject the order and never start
+            // the workload.
             .array([
                 .unsigned(spec.isOutline ? 4 : 1), .bytes(spec.encoded()), .bool(isStopped), .unsigned(turn),
             ])

@@ -34,7 +34,7 @@ package struct HostStatus: Hashable, Sendable {
         package var standing: AssignmentPhase
         /// Whether the instance is ready, but hasn't run long enough to prove that its version works.
         package var isOnTrial = false
-        /// The instance's explicit flags, or nil if it has the default flags for its `standing`.
+        /// The instance's flags if they are given explicitly. Nil means the default flags for the instance's phase (`standing`).
         var statedSigns: InstanceFlags?
         package var flags: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
@@ -55,16 +55,17 @@ package struct HostStatus: Hashable, Sendable {
     /// A request that a host run an instance.
     package struct Reservation: Hashable, Sendable {
         package var host: String
-        /// The epoch that the resulting assignment gets. An assignment with this or a later epoch fulfils the reservation.
+        /// The epoch (takeover counter of the instance slot) for the requested assignment. The reservation is fulfilled by an
+        /// assignment with this or a later epoch.
         package var epoch: UInt64
     }
 
     /// The reason why the host doesn't accept a workload.
     package struct Refusal: Hashable, Sendable {
         package enum Kind: UInt64, Sendable {
-            /// The host lacks something that the workload needs.
+            /// The host doesn't meet one of the workload's requirements.
             case obstacle = 0
-            /// The workload failed on the host, which has given up its instance.
+            /// The workload failed on this host, and the host has given up the instance.
             case failed = 1
             /// The workload is still assigned to the host, and keeps exiting.
             case failing = 2
@@ -102,8 +103,8 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     package var host: String
-    /// `begun` is the wall clock time at which the host's runner started, and `number` counts the status changes since. Together
-    /// they order a host's statuses.
+    /// `begun` is the wall clock time at which the host's runner started. `number` counts the status changes since that start.
+    /// The pair determines which of a host's statuses is newer.
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = SchedulingStatus.open
@@ -245,6 +246,7 @@ extension HostStatus {
 }
 
 extension PlacedWorkloadList {
-    /// The decoded last statuses of `formerHosts`, omitting those that this release can't decode.
+    /// The last status of each host that was removed from scheduling, decoded from `formerHosts`. Statuses that this release
+    /// can't decode are omitted.
     package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }
 }

@@ -1,11 +1,11 @@
-// `mesh host-agent` serves requests from other hosts, copies and backs up this host's volumes, and manages
-// its sites. The runner starts it once there are other hosts, backups or sites, and it exits with the runner.
+// `mesh host-agent` serves requests from other hosts, copies and backs up this host's volumes, and manages this host's HTTPS
+// sites. The runner starts the agent once there are other hosts, backups or sites. The agent exits with the runner.
 //
 // Theory of operation
 //
-//   The agent listens as `mesh/agent-HOST`. It reconciles this host's volumes with the orders when the
-//   runner's state changes, or a job finishes or is due. Each connection and job runs in a separate process,
-//   so that a slow disk or host blocks nothing else. All state is on disk.
+// The agent listens as the workload `mesh/agent-HOST`. When the runner's state changes, or a job finishes or is due, the agent
+// reconciles this host's volumes with the deployment orders. Each connection and job runs in a separate process, so that a slow
+// disk or host blocks nothing else. All state is on disk.
 
 import AgentLogic
 import CLinuxShims
@@ -48,7 +48,7 @@ final class HostAgent {
         exit(1)
     }
 
-    /// The agent's listener, and the channel to the workload that provides it.
+    /// The descriptors of the agent's listening socket, and of the channel to the workload that provides that socket.
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
     private static func logError(_ subject: String, _ error: any Error) {
@@ -161,8 +161,8 @@ final class HostAgent {
     private func reconcileJobs() throws {
         let paths: MeshPaths = paths
         let ownName = ImageServerWorkload.localHostName(paths)
-        // Look the domain up only once. If the domain appeared between two lookups, the snapshots of its volume groups would seem
-        // unused.
+        // Connect to the domain only once, and reuse the result. If a first lookup found no domain and a second did, the
+        // snapshots of the domain's volume groups would seem unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)

@@ -1,4 +1,5 @@
-// The services that must share one home host, and their combined requirements of that host.
+// A group of services that must share one home host (the host that stores their volumes), and the requirements that this host
+// must meet.
 
 import Identity
 import Placement
@@ -9,13 +10,13 @@ package struct HomeGroup {
     /// The members' volumes, as `NAMESPACE/NAME`.
     package private(set) var volumes: [String] = []
     private(set) var conditions: [PlacementSettings.HostConstraint] = []
-    /// The hosts to which mounts that can't move are fixed.
+    /// The origin hosts of the group's mounts that can't move. Each such mount pins the group to its origin host.
     private(set) var fixedHosts: Set<String> = []
     private var hasRedirectedMounts: Bool = false
     /// The home hosts on which the members currently have these volumes.
     var currentHomes: Set<String> = []
-    /// Other services that use these volumes, with their home hosts. These services keep their home hosts, because their orders
-    /// aren't being changed.
+    /// The home host of each service that uses these volumes but isn't a member. Such a service keeps its home host, because its
+    /// deployment order isn't being changed.
     var others: [WorkloadName: String] = [:]
 
     package init(_ specs: [WorkloadSpec]) {

@@ -7,7 +7,7 @@ package struct ManualFailoverPlan {
     /// The data loss that the user accepts.
     package enum AcceptedDataLoss: Hashable, Sendable {
         case empty
-        /// Data up to this age is accepted. Nil accepts data of unknown age.
+        /// The user accepts data that is at most `seconds` old. With nil, data of unknown age is accepted.
         case older(seconds: Int?)
     }
 
@@ -23,12 +23,14 @@ package struct ManualFailoverPlan {
     package let home: String
     /// The data with which the group continues; nil if it starts without data.
     package private(set) var data: RankedVolumeCopies.Copy?
-    /// The user's consent that was used; nil if none was needed.
+    /// The data loss that the user accepted and that this plan relies on; nil if the plan needed no consent.
     package private(set) var consent: AcceptedDataLoss?
-    /// Whether the new home host must be told to accept its directories as they are.
+    /// Whether the new home host must be told to accept the current contents of its volume directories as the valid data.
     package private(set) var needsAcceptance = false
 
-    /// Chooses the new home host and the data. Returns nil if the group has to wait, and throws if `consent` can't be applied.
+    /// Chooses the new home host, and the data to continue with. Returns nil if the group has to wait.
+    ///
+    /// - Parameter consent: the data loss that the user accepts. Throws if this choice can't be carried out.
     package init?(of group: VolumeGroup, consent: AcceptedDataLoss?, _ view: DomainVolumeView) throws(Refusal)
     {
         guard group.fixedMount == nil else { return nil }

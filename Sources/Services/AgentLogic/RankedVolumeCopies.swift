@@ -1,7 +1,8 @@
-// The locations of a workload's volumes and their copies, newest first: by epoch, then by when each was last in use. Does no I/O.
+// Ranks the places that hold a workload's data (volumes and their copies), newest first. Does no I/O.
 //
-// A volume that a program is using is as recent as the last contact with its host. A copy is never newer than the volume that it
-// came from. A host of an earlier release doesn't report when a volume was in use, so its data ranks oldest.
+// Data is ranked by epoch (a counter that increases with each new home host), then by when it was last in use. For a volume that
+// a program is using, that time is the last contact with the volume's host. A copy is never newer than its source volume. A host
+// of an earlier release doesn't report when a volume was in use, so that host's data ranks oldest.
 
 import Identity
 import Placement
@@ -27,13 +28,15 @@ package struct RankedVolumeCopies {
         var epoch: UInt64?
         /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
         package var held: VolumeRecord?
-        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover may have been interrupted.
+        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover that created them may
+        /// have been interrupted.
         var isAdopted = false
         /// The lineage IDs (random IDs that identify a volume's data) of the volumes that `VolumeStartCheck` hasn't blocked.
         var ids: Set<UInt64> = []
-        /// The volumes that the services have gained since the copy was made. They would start empty.
+        /// The volumes that this copy lacks, because they were added to the services after the copy was made. These volumes would
+        /// start empty.
         package var lacking: [String] = []
-        /// For volumes that a failover created from a copy, the time of that copy.
+        /// If a failover created these volumes from a copy, the time at which that copy was made, in seconds since 1970.
         var copiedAt: Int?
     }
 
@@ -65,7 +68,8 @@ package struct RankedVolumeCopies {
             let started: UInt64 =
                 records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
                 .max() ?? 0
-            // Include the epoch that a restore replaced, because a previous home host's volume record has no epoch after a restore.
+            // Also consider `epochSupersededByRestore`. After a restore on a previous home host, that host's volume record has no
+            // epoch.
             let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
             let epoch: UInt64? = here.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map
             {
@@ -140,8 +144,8 @@ package struct RankedVolumeCopies {
         }
         let highest = (live + held).compactMap(epoch).max() ?? 0
         func recencySortKey(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
-            // Rank adopted data just below the volumes that it was copied from. It is no newer than they are, however recently it
-            // was adopted.
+            // Adopted volumes were created from a copy and haven't been used since. Rank them just below the original volumes,
+            // because their data is no newer, however recently they were created.
             if copy.isAdopted,
                 let origin = live.first(where: {
                     !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
@@ -169,7 +173,8 @@ package struct RankedVolumeCopies {
         all.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns whether a host other than `host` has data that a restore or a failover has prepared for these volumes' next start.
+    /// Returns whether a host other than `host` has data that is ready for the next start with these volumes. A restore or a
+    /// failover prepares such data.
     package func hasAdoptedData(excludingHost host: String) -> Bool {
         all.contains { $0.isAdopted && $0.host != host }
     }
@@ -180,9 +185,9 @@ package struct RankedVolumeCopies {
         newestOnLiveHost(excluding: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns the data with which the workload may start, without further confirmation, after its home host was declared lost.
-    /// Returns nil if newer data exists on an unresponsive host. Newer data on `home` is ignored if the config requests copies
-    /// (`isCopied`).
+    /// Returns the data with which the workload may start after its home host was declared lost, without the user's confirmation.
+    /// Returns nil if an unresponsive host has newer data. Newer data on the lost host `home` is ignored if the config requests
+    /// copies (`isCopied`).
     package func failoverData(lostHome home: String, hasConfiguredCopies isCopied: Bool) -> Copy? {
         guard let copy = newestOnLiveHost(excluding: home), copy.lacking.isEmpty else { return nil }
         let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)

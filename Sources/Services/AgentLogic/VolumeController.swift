@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   The agent calls `dueJobs` after each change, and starts each job that its `JobSchedule` allows. A job that differs from all
-//   earlier ones runs immediately, so each job's value includes whatever makes it urgent. Jobs consult `VolumeStartCheck` and `CopyRules`
-//   before they send, overwrite or delete data. Orders only propose a home host; the lease keeps a second writer out.
+// The agent calls `dueJobs` after each change, and starts each job that its `JobSchedule` allows. A job that isn't equal to any
+// earlier job runs immediately, so a `VolumeJob` contains every fact whose change makes the job urgent. Jobs consult
+// `VolumeStartCheck` and `CopyRules` before they send, overwrite or delete data. A deployment order only proposes a home host.
+// The home host's lease is what prevents a second host from writing.
 
 import Identity
 import Orders
@@ -60,7 +61,7 @@ package struct VolumeJob: Hashable, Sendable {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
 
-    /// The shortest interval between two runs. Copies are renewed often if that costs little.
+    /// The shortest interval between two runs of this job. Jobs that renew copies may run often, if they cost little.
     package var interval: MonotonicTime.Duration {
         if case .renewCopies = kind { .seconds(9) } else { VolumeController.renewalInterval }
     }
@@ -112,13 +113,13 @@ package struct VolumeController {
     /// home host: the unused volumes would rank as newer than that host's writes.
     private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
-    /// The time at which each delayed job first became due. Delayed jobs change a group's home host or keys, or examine newly
-    /// adopted volumes.
+    /// The time at which each delayed job first became due. A job is delayed if it changes a group's home host or snapshot group
+    /// keys, or examines newly adopted volumes.
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
     /// Whether a takeover may be imminent, so that the agent should decide more often.
     package private(set) var isTakeoverPending = false
 
-    /// Whether a job is due but still delayed.
+    /// Whether any job is due, but is still waiting for its delay to end.
     package var isWaiting: Bool { !dueSince.isEmpty }
 
     package init() {}
@@ -348,7 +349,8 @@ package struct VolumeController {
         return restored.isEmpty ? [] : [.abandonRestore(restored)]
     }
 
-    /// Returns this host's volumes from an earlier epoch than the group's, including those whose volume record was lost with its disk.
+    /// Returns the group's volumes whose data on this host has a lower epoch (home host counter) than the group. This includes
+    /// volumes whose `VolumeRecord` was lost with its disk.
     package static func volumesFromEarlierEpoch(of group: VolumeGroup, _ local: LocalState) -> [String] {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {

@@ -1,7 +1,8 @@
 // Gives skopeo a staging directory, so that it never writes to the blobs that all images share.
 //
-// skopeo truncates a manifest and writes it in place. In the shared directory, another pull could read it meanwhile, and a kill
-// or a full disk would damage an existing image. So each copy has its own directory, with links to the known layers.
+// skopeo truncates a manifest and rewrites it in place. In the shared directory, another pull could read the partial manifest,
+// and a kill or a full disk would damage an existing image. So each skopeo run has its own directory, with links to the layers
+// that are already stored.
 
 import Glibc
 import HostSupport
@@ -50,10 +51,10 @@ struct BlobStaging {
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
     }
 
-    /// Links downloaded layers into the shared directory, including those of copies that were killed or are still running. That
-    /// is safe because a layer gets its name only when it is complete.
+    /// Hard-links downloaded layers into the shared directory, including layers from skopeo runs that were killed or are still
+    /// running. That is safe because a layer's file gets its final name only when it is complete.
     private func shareDownloadedLayers() {
-        // Skip names with a dot, which are unpacked trees and converted layouts.
+        // Skip entries with a dot in their name. They are unpacked file trees or converted OCI layouts, not staging directories.
         for copy in FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory) where !copy.contains(".")
         {
             let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"
@@ -61,8 +62,8 @@ struct BlobStaging {
         }
     }
 
-    /// Returns the names of the blobs in `directory` that are layers. A blob is excluded if its first byte could start a
-    /// manifest, whether intact or damaged.
+    /// Returns the names of the blobs in `directory` that are layers. A blob is left out if it could be an intact or damaged
+    /// manifest, which means that it starts with `{`, whitespace or NUL.
     private func layerBlobNames(in directory: String) -> [String] {
         FileBytes.entryNames(inDirectory: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)

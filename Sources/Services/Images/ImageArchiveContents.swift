@@ -15,7 +15,8 @@ package struct ImageArchiveContents {
     }
 
     package private(set) var images: [Image] = []
-    /// A link to the source whose name has no colon, since skopeo treats a colon as a separator.
+    /// A colon-free path to the source: a symbolic link, or the file with the saved standard input. skopeo treats a colon in a
+    /// path as a separator.
     private let link: String
 
     /// - Parameter path: `-` for standard input.

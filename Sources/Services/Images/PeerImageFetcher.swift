@@ -100,7 +100,7 @@ package struct PeerImageFetcher {
     }
 }
 
-/// A client for the image server of one other host.
+/// A client that downloads image blobs from one other host of the domain.
 package struct HostImageClient {
     private let launch: HelperLauncherProcess
     private let path: String

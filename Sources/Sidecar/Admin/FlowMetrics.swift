@@ -62,7 +62,8 @@ struct FlowMetrics {
     }
 
     private(set) var totals: [Key: Totals] = [:]
-    /// The most recently used key and its index. Most records have the same key, and hashing five strings is slow.
+    /// Caches the most recently used key and its index in `totals`. Most flow records have the same key, and hashing a key's five
+    /// strings is slow.
     private var last: (key: Key, index: Dictionary<Key, Totals>.Index)?
     /// The number of flows that a sidecar closed, rather than a workload, by reason.
     private(set) var cuts: [CloseReason: UInt64] = [:]

@@ -8,7 +8,7 @@ import Transport
 /// Histograms of the time from withdrawing a flow's permission to closing its socket, by reason.
 struct CutLatencies {
     private struct Histogram {
-        /// The count for each bucket in `bounds`, plus one for values above the last bound.
+        /// The number of latencies in each bucket of `bounds`. An extra last element counts the latencies above the highest bound.
         var counts = [UInt64](repeating: 0, count: CutLatencies.bounds.count + 1)
         var sum = 0.0
     }
@@ -64,8 +64,8 @@ struct PolicyChangeReport {
         adoptedAt = now
     }
 
-    /// Returns whether a flow that closed at `time` is attributed to this change. The window extends both ways, because a peer
-    /// may receive the policy earlier or later.
+    /// Returns whether a flow that closed at `time` counts as closed by this policy change. `time` may be shortly before or after
+    /// `adoptedAt`, because the peer may receive the policy earlier or later than this sidecar.
     func isCauseOfClose(at time: MonotonicTime) -> Bool {
         max(time - adoptedAt, adoptedAt - time) <= PolicyChangeReport.spread
     }

@@ -6,8 +6,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Attaches the program's outbound HTTP connections to the HTTP process for load balancing, and opens the flows to callee
-/// instances that the process requests.
+/// Hands the program's outbound HTTP connections to the HTTP process, which load-balances their requests. Also opens flows to the
+/// callee's instances when the HTTP process asks for them.
 final class LoadBalancedConnections {
     private let driver: Driver
     private unowned let service: HTTPProcessController

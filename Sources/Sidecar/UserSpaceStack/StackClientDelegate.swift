@@ -26,10 +26,11 @@ package protocol StackClientDelegate: AnyObject {
     /// Called when an egress flow is opened, refused or closed.
     func stack(_ stack: StackClient, reports egress: EgressReport)
     func stack(_ stack: StackClient, counts counters: StackCounters)
-    /// Called when the stack's process has exited, losing its egress flows and pending queries. The delegate must reset the flows
-    /// that it was handed. The next frame starts a new process.
+    /// Called when the user-space stack's process has exited. Egress flows and pending queries are lost with the process. The
+    /// delegate must reset the flows that it was handed. The workload's next Ethernet frame starts a new process.
     func stack(_ stack: StackClient, ended reason: String)
-    /// Returns the workload's connections that a previous stack process was carrying, each with the workload as its source.
+    /// Returns the workload's connections that were open in a previous process of the user-space stack. In each tuple, the source
+    /// is the workload.
     func orphanedConnections(of stack: StackClient) -> [FourTuple]
 }
 

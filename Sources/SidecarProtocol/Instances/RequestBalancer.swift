@@ -2,10 +2,13 @@
 //
 // Theory of operation
 //
-//   drop excluded ─▶ pick a version by weight ─▶ trial ─▶ nearest that are neither busy nor slow ─▶ round robin
+// 1. Drop the excluded instances.
+// 2. Pick a version by weight.
+// 3. If an instance is due for a trial request, choose that instance.
+// 4. Otherwise use round robin among the nearest instances that are neither busy nor slow.
 //
-//   The first three steps are those of `InstanceSelector`. Its comparison of average latencies doesn't suit requests:
-//   their duration depends more on the request than on the instance, so one slow request would starve an instance for minutes.
+// Steps 1 to 3 are the same as in `InstanceSelector`. That type then compares average latencies, which doesn't suit requests. A
+// request's duration depends more on the request than on the instance, so one slow request would starve an instance for minutes.
 
 import Identity
 import Primitives
@@ -18,7 +21,7 @@ package struct RequestBalancer {
         fileprivate let number: FlowHandle
         fileprivate let startedAt: MonotonicTime
 
-        /// From this time on, a request that its client cancels counts as unanswered.
+        /// If the client cancels the request at or after this time, the request counts as unanswered.
         package var overdueAt: MonotonicTime { startedAt + Limits.answerTimeout }
     }
 
@@ -39,7 +42,7 @@ package struct RequestBalancer {
         var turn: UInt64 = 0
         var chosenAt: MonotonicTime?
         var connectionCount: Int = 0
-        /// The time until which the instance is skipped for being slow. Its next response can clear the mark.
+        /// The instance counts as slow, and is skipped, until this time. The instance's next response can end that period early.
         var slowUntil = MonotonicTime(nanoseconds: 0)
         /// The latency estimate in nanoseconds. One fast response lowers it, but only many consecutive slow responses raise it.
         var latency: UInt64 = 0
@@ -204,7 +207,8 @@ package struct RequestBalancer {
     package mutating func finishRequest(
         _ ticket: PendingRequest, _ result: BalancedRequestOutcome, at now: MonotonicTime
     ) {
-        // Ignore the result if the instance has left the route and returned, because its earlier requests are no longer counted.
+        // Ignore the result if the instance was removed from the route and added again. The instance's `load` then no longer
+        // includes its earlier requests.
         guard let index = instanceIndex(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
             members[index].candidate.experience.recordSuccess()
@@ -243,7 +247,7 @@ package struct RequestBalancer {
         members.indices.compactMap { index in
             var summary: RequestSummary? = members[index].summary.take()
             summary?.hasUnanswered = members[index].load > 0
-            // A sole instance is never reported as excluded.
+            // Report that an instance is paused (excluded from selection) only if the route has other instances.
             if members.count > 1, let end = members[index].candidate.experience.pause?.end, now < end {
                 summary?.pause = end - now
             }

@@ -101,7 +101,8 @@ extension PolicyExchange {
     package mutating func handlePeerPolicyHead(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
-        // Drop only the peer's offers of lower epochs. A peer may hold several policies, and reports the highest epoch first.
+        // Drop this peer's earlier offers only if they have a lower epoch (policy version). A peer may hold several policies, and
+        // reports the one with the highest epoch first.
         if !store.heads.contains(head) {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }

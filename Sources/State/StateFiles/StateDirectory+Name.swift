@@ -6,10 +6,10 @@ extension StateDirectory {
 
     /// Returns the name by which other replicas know this one: 16 random bytes, generated on the first call.
     ///
-    /// The name file stores its own inode number after the name (8 bytes, big-endian). A copied or restored directory has a
-    /// different inode, and so gets a new name. So does a directory whose name file is missing or truncated. The existing log
-    /// then counts as another replica's. Otherwise the copy and the original would write different changes under the same change
-    /// ID.
+    /// The name file stores its own inode number after the name (8 bytes, big-endian). In a copied or restored directory that
+    /// inode differs, so a new name is generated. Otherwise the copy and the original would write different changes under the
+    /// same change ID. A new name is also generated if the name file is missing or truncated. After a name change, the existing
+    /// log counts as another replica's log.
     package func replicaName() throws(DiskFailure) -> [UInt8] {
         let count = StateDirectory.nameBytes + 8
         if case .bytes(let bytes) = try perform(.read(file: StateDirectory.nameFile, offset: 0, count: count)),

@@ -33,7 +33,8 @@ extension WorkloadConfiguration {
         portsBalancedByConnection.contains { programPort(of: $0) == programPort(of: port) }
     }
 
-    /// Whether this config uses `balance: connection` or request rule syntax that builds up to commit fbf1f80b can't read.
+    /// Whether this config uses HTTP syntax that old builds (up to commit fbf1f80b) can't read: `balance: connection`, or
+    /// extended request rules.
     package var needsExtendedHTTPSyntax: Bool {
         !portsBalancedByConnection.isEmpty
             || accepts.contains { $0.requests.contains(where: \.needsExtendedHTTPSyntax) }
@@ -79,8 +80,8 @@ extension WorkloadConfiguration {
             let entries: [AcceptRule] = accepts.filter { isCallerAllowed(caller, on: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
-        // For outside clients, use only entries with request rules, because `mesh apply` adds unrestricted entries for the
-        // gateway and the sites.
+        // For clients outside the mesh, ignore the `accepts` entries that have no request rules. `mesh apply` adds such
+        // unrestricted entries for the gateway and the sites.
         let rules: [RequestRule] = acceptEntries(covering: port).filter {
             $0.from.matches(.outsideClients) || $0.from.matches(caller)
         }.flatMap(\.requests)

@@ -51,8 +51,8 @@ package struct Volume: Hashable, Sendable {
 
     /// Creates a volume.
     ///
-    /// - Parameter followsHost: applies only to a writable host path. In a read-only volume, the kernel would add later mounts as
-    ///   writable.
+    /// - Parameter followsHost: whether later host mounts appear in the volume. Applies only to a writable host path, because the
+    ///   kernel would make such mounts writable even in a read-only volume.
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, followsHost: Bool = false) {
         self.source = source
         self.target = target
@@ -86,7 +86,7 @@ extension Volume {
         case ofLaunch = "disk-once."
     }
 
-    /// The volume's kind of on-disk scratch directory; nil if it isn't one.
+    /// The lifetime of the volume if it is an on-disk scratch directory; otherwise nil.
     package var scratch: ScratchLifetime? {
         ScratchLifetime.allCases.first { sharing.hasPrefix($0.rawValue) }
     }

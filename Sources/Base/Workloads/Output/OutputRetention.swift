@@ -13,7 +13,7 @@ package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
         self.files = files
     }
 
-    /// The setting as written in a configuration.
+    /// The value in the syntax of the `log` config key, such as `10MiB,keep=3`.
     package var description: String {
         let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
         let unit = units.first { bytes % (1 << $0.0) == 0 }

@@ -6,9 +6,9 @@ package enum PersistentStandardInput: String, Sendable {
     /// The launcher's environment variable, which lists `PROGRAM:KIND` for each program. Earlier releases ignore it.
     package static let variableName: String = "MESH_OPEN_INPUT"
 
-    /// Returns the environment entry for the launcher, or nil if there are no inputs.
+    /// Returns the launcher's environment variable as `NAME=value`, or nil if `inputs` is empty.
     ///
-    /// - Parameter inputs: the input kinds by program name, which is empty in a workload with a single program.
+    /// - Parameter inputs: the kind of standard input, by program name. In a workload with a single program, that name is empty.
     package static func environmentEntry(for inputs: [String: PersistentStandardInput]) -> String? {
         let entries: [String] = inputs.map { "\($0):\($1.rawValue)" }.sorted()
         return entries.isEmpty ? nil : "\(variableName)=\(entries.joined(separator: ","))"

@@ -36,8 +36,8 @@ extension WorkloadSpec {
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 
-    /// A version number that stays the same across spec changes that need no restart. `mesh` derives the number from the spec's
-    /// canonical form, and copies it into later specs until a change needs a restart.
+    /// A version number that changes only when a spec change needs a restart. `mesh` derives the number from the spec's canonical
+    /// form, and copies the number into later specs until a change needs a restart.
     package var launchVersion: UInt64 { statedLaunchVersion ?? versionHash(restartCount: 0) }
 
     /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.

@@ -23,7 +23,7 @@ package struct PeerView: Sendable {
         /// Whether the peer has reported the same policy version (head) as this sidecar.
         package let isHeadEqual: Bool
         package let path: SessionConnectionPath
-        /// Why the session isn't a direct connection. Nil on the callee's side.
+        /// The reason why the session isn't a direct connection. Nil if this sidecar is the callee.
         package let obstacle: String?
     }
 

@@ -13,7 +13,8 @@ extension SidecarCore {
         _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
     ) {
         guard let flow = flows[id] else { return }
-        // A flow that never reached an instance matched no rule, so record why the callee was unreachable instead.
+        // A flow that never reached an instance of the callee matched no rule. In place of a rule, record why the callee was
+        // unreachable.
         let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
         emitFlowRecord(
             event, direction: flow.direction, port: flow.port.portForRecords, workload: flow.workload,
@@ -23,7 +24,7 @@ extension SidecarCore {
             since: flow.since)
     }
 
-    /// Whether new flows must be refused, because the config requires flow records and the record queue is full.
+    /// Whether new flows must be refused. That is the case if the config requires flow records and their queue is full.
     var isBlockedByRecordQueue: Bool { isRecordingPressed && configuration.records == .required }
 
     mutating func setRecordQueueFull(_ isPressed: Bool) {

@@ -2,15 +2,15 @@
 //
 // Theory of operation
 //
-//   libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate (the
-//   packet filter between the workload and libslirp) corrects that:
+// libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate (the packet filter
+// between the workload and libslirp) corrects that:
 //
-//   - The workload's FIN is withheld until libslirp has written all earlier data.
-//   - The workload's reset is withheld until the remote side has received that data.
-//   - libslirp's FIN passes only if the remote side really sent one, after the data that the workload was given.
-//   - If the socket has failed, the shell hides the error from libslirp and lets it read the rest. The gate then resets both ends.
+// - The workload's FIN is withheld until libslirp has written all earlier data.
+// - The workload's reset is withheld until the remote side has received all earlier data.
+// - libslirp's FIN passes only if the remote side really sent a FIN, after the data that the workload was given.
+// - If the socket has failed, the I/O layer hides the error, so that libslirp reads the remaining data. The gate then resets both ends.
 //
-//   Each wait depends on the socket's queues, which the I/O shell reports to `advanceConnectionShutdown` after every event loop iteration.
+// Each wait depends on the socket's queues. The I/O layer passes them to `advanceConnectionShutdown` after every event loop iteration.
 
 import Identity
 import Primitives
@@ -39,11 +39,11 @@ struct TCPShutdownState: Sendable {
     enum Side { case workload, far }
 
     var workloadEnd = WorkloadFINState.open
-    /// Whether the sidecar has confirmed that the peer sent a FIN. Used for connections to virtual addresses.
+    /// Whether the sidecar has confirmed that the peer really sent a FIN. Used for connections to virtual IPs (other workloads).
     var mayEnd = false
     /// The sequence number of a FIN from libslirp that is being withheld from the workload.
     var withheldEnd: UInt32?
-    /// The time at which the connection is reset, unless the sidecar has confirmed the withheld FIN by then.
+    /// The deadline for the sidecar to confirm the withheld FIN. Without a confirmation, the connection is then reset.
     var announcementDue: MonotonicTime?
     /// The side that has reset the connection, and the deadline for delivering its last bytes.
     var failure: (side: Side, deadline: ProgressDeadline)?
@@ -55,7 +55,7 @@ extension StackGate {
     /// The size of the chunks in which libslirp sends TCP urgent data. libslirp marks one byte of each chunk as urgent.
     private static let urgentBytesMaximum = 2_048
 
-    /// The sequence numbers of a live connection, or nil if the connection is unknown, revoked or reset.
+    /// The TCP sequence numbers of an open connection. Nil if the connection is unknown, has lost its permission, or was reset.
     private subscript(numbers flow: StackFlow) -> TCPSequenceState? {
         guard meshRange.contains(flow.destination.address) else {
             return egress[flow].flatMap { $0.isRevoked ? nil : $0.numbers }
@@ -170,8 +170,8 @@ extension StackGate {
         _ flow: StackFlow, hasError: Bool, hasToWrite: Bool, at now: MonotonicTime
     ) {
         guard let numbers = self[numbers: flow], numbers.isOpen, !numbers.isFinished else { return }
-        // For an external TCP socket, a hang-up is orderly only after both FINs. A socket to the sidecar may hang up as soon as
-        // libslirp has read everything.
+        // On an external TCP socket, a hang-up is a clean close only if both sides have sent a FIN. A socket to the sidecar may
+        // hang up earlier, as soon as libslirp has read all of its data.
         let isEarly: Bool =
             !meshRange.contains(flow.destination.address) && closings[flow]?.workloadEnd != .passed
         guard hasError || hasToWrite || isEarly else { return }
@@ -191,7 +191,8 @@ extension StackGate {
     /// Returns whether the remote side has failed, so that the socket's end of file or error must be hidden from libslirp.
     package func hasSocketFailed(_ flow: StackFlow) -> Bool { closings[flow]?.failure?.side == .far }
 
-    /// Forwards the withheld FIN or reset of a connection in `flowsUnderReview` once all data before it has been delivered.
+    /// Forwards a connection's withheld FIN or reset once all earlier data has been delivered. Call this for the connections in
+    /// `flowsUnderReview`.
     package mutating func advanceConnectionShutdown(
         _ flow: StackFlow, _ queues: SocketQueues, at now: MonotonicTime, effects: inout [Effect]
     ) {

@@ -25,12 +25,13 @@ final class HostAnnouncer {
     private var timer: Scheduled<Void>?
     /// The topics to which this host's sidecars subscribe.
     private var topics = HostTopicFilter()
-    /// The hosts that this host reports as missing, as the concatenated IDs of their latest announcements. See `KnownHost.missedKey`.
+    /// The hosts that this host reports as missing. Each is identified by the ID of its latest announcement, and the IDs are
+    /// concatenated. See `KnownHost.missedKey`.
     private var missed: [UInt8] = []
     private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
     private var topicTimer: Scheduled<Void>?
 
-    /// Creates the object. Nothing is announced until it has a credential.
+    /// Creates an announcer, which announces nothing until `setCredential` is called.
     ///
     /// - Parameters:
     ///   - announceOnLAN: multicasts the latest announcement on the local network.
@@ -96,7 +97,7 @@ final class HostAnnouncer {
             return
         }
         announced = now
-        // Report missing hosts only until the next renewal of the announcement.
+        // Clear the list of missing hosts, which is announced only until the announcement is renewed.
         missed = []
         announce()
         if !endpoints.isEmpty { announceOnLAN() }

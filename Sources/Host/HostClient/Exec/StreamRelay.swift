@@ -22,9 +22,9 @@ struct StreamRelay {
         self.endsSink = endsSink
     }
 
-    /// Creates a relay that offers standard input to `sink`.
+    /// Creates a relay from standard input to `sink`. The peeked bytes in `offer` are consumed only once the program reads.
     ///
-    /// - Parameter watch: nil if the caller detects the first read in another way, and calls `consumePeekedInput`.
+    /// - Parameter watch: detects the program's first read. If nil, the caller must detect that read and call `consumePeekedInput`.
     init(offering offer: PeekedStandardInput, to sink: Int32, watch: FirstReadDetector?) {
         self.init(from: STDIN_FILENO, to: sink, endsSink: true)
         (self.offer, self.watch) = (offer, watch)

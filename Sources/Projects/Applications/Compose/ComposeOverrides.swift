@@ -1,4 +1,5 @@
-// The command-line options that override keys in a project's compose files. They are merged like an additional file.
+// The command-line options that override keys in a project's compose files. The options are merged as if they were one more
+// compose file.
 
 import Workloads
 

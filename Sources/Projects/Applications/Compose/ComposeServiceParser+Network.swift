@@ -134,7 +134,8 @@ extension ComposeServiceParser {
         }
     }
 
-    /// Returns the specific host ports that the project's services publish. Omits entries for which mesh chooses a free port.
+    /// Returns the host port numbers that the project's services name under `ports:`. Skips entries that leave the choice of a
+    /// free port to mesh.
     static func explicitHostPorts(of project: ComposeProject) -> Set<ServicePort> {
         var ports: Set<ServicePort> = []
         for item in (project.root["services"]?.entries ?? []).flatMap({ $0.value["ports"]?.items ?? [] }) {

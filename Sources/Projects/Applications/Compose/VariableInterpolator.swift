@@ -34,7 +34,8 @@ struct VariableInterpolator {
                 out.append(UInt8(ascii: "$"))
                 rest = rest.dropFirst()
             case UInt8(ascii: "{"):
-                // The first two checks avoid repeatedly scanning the rest of a malformed string.
+                // Check `beginsVariable` and `lastBrace` first, so that the rest of a malformed string isn't searched again and
+                // again for a closing brace.
                 if VariableInterpolator.beginsVariable(rest), let lastBrace, lastBrace > rest.startIndex,
                     let end = VariableInterpolator.closingBraceIndex(of: rest),
                     let value = try expandBraced(rest[(rest.startIndex + 1)..<end], depth)

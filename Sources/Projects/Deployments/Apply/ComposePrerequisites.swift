@@ -15,7 +15,7 @@ package struct ComposePrerequisites {
     package let isFresh: Bool
     /// Whether to rebuild the images that the project builds, without fetching the other images again.
     package var rebuilds: Bool
-    /// Called before a build uses the stored image of a name as its base.
+    /// Called with an image's name just before a build uses that stored image as its base image.
     package var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
 
     private let received: ReceivedProject?
@@ -36,7 +36,7 @@ package struct ComposePrerequisites {
         throws(CommandError)
     {
         if !isFresh { fetchDeployedImages(workloads) }
-        // With `--pull`, skip workloads that have their own image, because it is fetched below anyway.
+        // With `--pull`, skip workloads whose config names an image, because the loop below fetches that image anyway.
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).pullAgain(followed.flatMap { $0.compose?.followedImages ?? [] })
         let services = workloads.compactMap(\.compose).flatMap(\.services)

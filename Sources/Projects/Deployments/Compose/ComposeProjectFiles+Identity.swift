@@ -16,7 +16,8 @@ extension ComposeProjectFiles {
 
     /// Determines which project these files belong to.
     ///
-    /// - Parameter name: reads the project's name from the given files, with or without the variables that earlier releases ignored.
+    /// - Parameter name: reads the project's name from the given files. `followsVariables` is whether to use the environment
+    ///   variables that earlier releases ignored.
     func identifyProject(
         _ options: ComposeCommandLineOptions, _ paths: MeshPaths,
         name: (ComposeProjectFiles, _ followsVariables: Bool) throws -> ComposeProject.ProjectNameChoice
@@ -37,7 +38,8 @@ extension ComposeProjectFiles {
                 )
             }
         }
-        // Read the name from a separate `ComposeProjectFiles`, so that the files it opens aren't recorded as the project's inputs.
+        // Read the name through a separate `ComposeProjectFiles`, so that the files opened for this check aren't recorded as the
+        // project's inputs.
         if hasEnvSourcesOldReleasesIgnore(options), let earlier = try? name(followingLinks(options), false),
             earlier.text != choice.resolved?.name ?? typed.text
         {
@@ -61,7 +63,8 @@ extension ComposeProjectFiles {
     private func siblingReleaseDirectories(of target: String) -> [ProjectIdentityResolver.Candidate] {
         let top: String = FilePath.resolvingSymlinks(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
-        // Skip release directories that a symbolic link points to, because each belongs to that link's project.
+        // Skip each release directory that is the target of a symbolic link, because the link's path identifies the project that
+        // owns the directory.
         let linked = Set(
             FileBytes.entryNames(inDirectory: top).map { FilePath.resolvingSymlinks("\(top)/\($0)") })
         return FileBytes.entryNames(inDirectory: top + "/releases").compactMap { name in

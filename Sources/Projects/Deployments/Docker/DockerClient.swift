@@ -14,8 +14,8 @@ package struct DockerClient {
 
     /// Creates a client without running any command, so the engine may still turn out to be unreachable.
     package init(unchecked line: String) throws(CommandError) {
-        // Find the real `docker` binary, because the name may be a symbolic link to mesh. Do so for `sudo docker` too, because
-        // `sudo` drops the variable that bypasses those links.
+        // Replace the word `docker` with the path of the real binary, because `docker` may be a symbolic link to mesh. This
+        // includes `sudo docker`, because `sudo` drops the environment variable that bypasses such a link.
         let words: [String] = Spelling.splitCommandLine(line).map {
             $0 == "docker" ? RealDockerLocator.programPath($0) ?? $0 : $0
         }
@@ -146,7 +146,8 @@ package struct DockerClient {
     }
 
     package enum PipeSource {
-        /// A tar archive created with these options. tar sees the file owners as they appear inside the images.
+        /// The output of `tar --create` with these options. tar runs in a user namespace, and so sees the file owners as they
+        /// appear inside the images.
         case files([String])
         case docker([String])
     }

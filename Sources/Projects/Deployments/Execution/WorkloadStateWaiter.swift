@@ -53,7 +53,8 @@ struct WorkloadStateWaiter {
         -> DomainHosts.DeploymentOutcome
     {
         guard case .runs(let instances) = outcome else { return outcome }
-        // Check for a failed exit, because a scheduled workload is reported as ready even if the requested run has failed.
+        // Check whether an instance has exited with a failure. A scheduled workload is reported as ready even if the run that was
+        // requested has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
         {
             return .failed(

@@ -19,8 +19,8 @@ package enum PlacementCompletion {
             var workload = applied
             let configuration = workload.configuration
             try ScheduleValidation.validateTimeZone(of: configuration, in: workload.spec.source)
-            // Stop the old instance before starting its replacement, because state is stored where the workload runs, and an
-            // instance started elsewhere wouldn't have it yet.
+            // For a workload with a state store, stop the old instance before starting its replacement. The state is stored on
+            // the host where the workload runs, and an instance started on another host wouldn't have the state yet.
             if configuration.hasState { workload.spec.placement.endsFirst = true }
             if let host {
                 workload.spec.placement.conditions.append(

@@ -22,8 +22,10 @@ package struct ProjectSender {
     @Boxed private var compose: LoadedComposeProject?
     private var writable: [String] = []
 
+    /// Collects the project's files to send.
+    ///
     /// - Parameters:
-    ///   - named: the command's files as absolute paths, including the files that were found by default if none was specified.
+    ///   - named: the absolute paths of the files on the command line or, if none were given, of the files found by default.
     ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
     package init(
         _ workloads: [AppliedWorkload], compose: LoadedComposeProject?, otherFiles: [String],
@@ -36,8 +38,8 @@ package struct ProjectSender {
             compose?.plan.project.directory
             ?? ProjectSourceArchiver.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
-        // Use the project name that is written in the compose files. The name is part of the bind mount paths on the remote host,
-        // and those paths must stay the same if the project is renamed.
+        // Use the project name as written in the compose files. On the remote host, the bind mount paths contain this name, and
+        // those paths must not change when the project is renamed.
         let written: String? = compose.map { ComposeProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProject(
@@ -76,8 +78,8 @@ package struct ProjectSender {
             || project.remotePath(of: path) != nil && compose?.refersByAbsolutePath(to: path) == false
     }
 
-    /// Rewrites a resolved path to start with `project.origin`. This is needed because `project.origin` may be a symbolic link,
-    /// while non-compose files are identified by their real paths.
+    /// Rewrites a real (symlink-free) path so that it starts with the project's directory, `project.origin`. That directory may
+    /// be a symbolic link, whereas non-compose files are identified by their real paths.
     private func pathUnderProjectOrigin(_ path: String) -> String {
         let real: String = FilePath.resolvingSymlinks(project.origin)
         return real != project.origin && path.isWithin(path: real)
@@ -169,7 +171,7 @@ package struct ProjectSender {
         }
     }
 
-    /// Omits the initial content of writable bind mounts, which only an apply uses.
+    /// Removes the initial content of writable bind mounts from the files to send. Only an apply uses that content.
     package mutating func omitInitialBindContent() { sources.removeAll { $0.part == .seed } }
 
     /// The world-writable bind mounts whose initial content is sent. Release 0.3.0 drops that permission.
@@ -178,7 +180,8 @@ package struct ProjectSender {
             \.path)
     }
 
-    /// Returns a `DIGEST PATH` entry, as in the receiver's `sent` file, for each sent file that a workload reads or mounts read-only.
+    /// Returns a `DIGEST PATH` line for each sent file that the workload reads or mounts read-only. The lines have the format of
+    /// the file `sent` on the receiving host.
     package func sentFileManifest(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
         var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {

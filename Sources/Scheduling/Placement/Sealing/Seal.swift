@@ -1,12 +1,15 @@
-// Encryption for data that is stored on every host but that only some may read: orders, programs' last output, and alert settings.
+// Encryption for data that is stored on every host, but that only some hosts may read: deployment orders, programs' last output,
+// and alert settings.
 //
 // Theory of operation
 //
-//   [ the sealer's X25519 key, number, [ a reader's hint + the content key, encrypted for it ], content, encrypted ]
+// An encrypted message (a seal) has this layout, with one inner entry per reader:
 //
-//   A reader's X25519 key is derived from one of its signing keys, which also signs the record that publishes it. Each seal has
-//   its own content key. A sealer performs one key agreement per reader, and uses the seal's number as the nonce, so further
-//   seals need no X25519 operation. A seal doesn't identify its author.
+//   [ sender's X25519 key, seal number, [ reader's key hash + content key encrypted for that reader ], encrypted content ]
+//
+// A reader derives its X25519 key from one of its signing keys, and publishes the X25519 key in a record signed with that signing
+// key. Each seal has its own content key. A sender performs one key agreement per reader, and uses the seal number as the nonce,
+// so further seals need no X25519 operation. A seal doesn't identify its author.
 
 import Identity
 import Primitives

@@ -7,7 +7,7 @@ import Workloads
 package struct JobTimetable: Sendable {
     private struct Entry: Sendable {
         var schedule: Schedule
-        /// All scheduled times up to this one were run or skipped.
+        /// Every run that was scheduled up to this time was started or skipped.
         var last: WallTime
         var next: WallTime?
     }
@@ -52,9 +52,9 @@ package struct JobTimetable: Sendable {
         entries[name]?.next = entry.schedule.nextStartTime(after: time, zoneOffset: offset)
     }
 
-    /// Returns the workloads that have become due since the last call.
+    /// Returns the workloads whose scheduled start has become due since the last call.
     ///
-    /// - Parameter waiting: workloads that stay due for a later call.
+    /// - Parameter waiting: workloads to leave out of this call. They remain due, so a later call can return them.
     package mutating func takeDueWorkloads(
         at now: WallTime, excluding waiting: Set<WorkloadName> = [], _ offset: Schedule.ZoneOffset
     ) -> [WorkloadName] {
@@ -122,8 +122,8 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSupervisor.SupervisedInstance {
-    /// Whether the instance runs in addition to the assigned ones: an old version that is being replaced, or an overlapping
-    /// scheduled run. Such an instance is removed once it has exited and won't be restarted.
+    /// Whether the instance runs in addition to the instances assigned to this host. An extra instance is an old version that is
+    /// being replaced, or an overlapping scheduled run. Once it has exited with no restart to follow, the instance is removed.
     package var isExtraInstance: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsImmediately: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }

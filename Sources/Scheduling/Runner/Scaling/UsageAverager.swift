@@ -33,7 +33,7 @@ struct UsageAverager {
             else {
                 return nil
             }
-            // Clamp at zero, because the tick count drops when a program's children are orphaned.
+            // Clamp the difference at zero, because the total of CPU ticks drops when a program's child processes are orphaned.
             let ticks = last.usage.ticks - min(last.usage.ticks, first.usage.ticks)
             let milliseconds = max(1, (last.time - first.time).milliseconds)
             return InstanceScaler.Usage(

@@ -1,5 +1,5 @@
-// Manages the user's original directory of a bind mount. While that directory holds the data, the volume is a link to it. mesh
-// never deletes the directory, and renames it instead of overwriting it.
+// Manages the user's original directory of a bind mount. While that directory holds the data, mesh's volume is a symbolic link to
+// the directory. mesh never deletes the directory: instead of overwriting it, mesh renames it.
 
 import AgentLogic
 import Glibc

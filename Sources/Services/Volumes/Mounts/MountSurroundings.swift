@@ -1,4 +1,4 @@
-// Collects the facts about this host and its domain that `MountRoles` needs.
+// Collects the facts about this host and its domain that `MountRoles` needs to classify a project's mounts.
 
 import Applications
 import Glibc

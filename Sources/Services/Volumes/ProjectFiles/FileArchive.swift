@@ -12,8 +12,8 @@ package struct FileArchive: Equatable {
         package var path: String
         package var kind: Kind
         package var mode: UInt32
-        /// The owner's user id. This and `group` are normally 0. They are set if the file isn't world-readable and belongs to
-        /// someone other than the applying user, or if the entry was read with `isExact`.
+        /// The owner's user id. `user` and `group` are normally 0. They hold the real owner in two cases: the entry was read with
+        /// `isExact`, or the file isn't world-readable and doesn't belong to the user who runs `mesh apply`.
         package var user: UInt32 = 0
         package var group: UInt32 = 0
         /// The file's contents, or the target of a symbolic link.
@@ -29,13 +29,14 @@ package struct FileArchive: Equatable {
 
     /// Metadata about the `mesh apply` command whose files the archive contains.
     package struct ApplyMetadata: Equatable {
-        /// The applied workloads. Only a host that may operate all of them receives the archive.
+        /// The names of the applied workloads. A host receives the archive only if it has operator rights for all these workloads.
         package var workloads: [String] = []
         /// The project's directory relative to the archive's root, or empty for the root itself.
         package var directory = ""
         /// The command-line arguments of `mesh apply`.
         package var arguments: [String] = []
-        /// The absolute paths that appear in the files: the project's own directory, and files outside it.
+        /// The absolute paths that the project's files refer to. Each is either the project's own directory or a file outside
+        /// that directory.
         package var fixedPaths: [String] = []
         /// A salt for the digest. Without it, a host that may run only one service could use the digest to test guesses of other
         /// services' passwords.

@@ -21,7 +21,8 @@ struct Snapshot {
     /// The point in time that the snapshot represents.
     private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
-    /// The session that reads blocks directly from the volumes. Set only for a `live` store, which holds no file contents.
+    /// The scan session that reads blocks directly from the volumes. Set only if the `SnapshotStore` has the purpose `live`,
+    /// because such a store holds no file contents.
     private(set) var liveReader: ScanSession?
     /// Whether this is a `live` snapshot of volumes that programs are writing to, and so isn't consistent.
     private(set) var isDraft = false

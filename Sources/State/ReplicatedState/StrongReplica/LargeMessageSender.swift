@@ -2,14 +2,15 @@
 //
 // Theory of operation
 //
-//   A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
-//   don't fit in a single part therefore go through a lane: a queue of which only a window is in flight until the receiver
-//   acknowledges it. All other messages overtake it. The window adapts to how long recent pieces took, so that a heartbeat waits
-//   about a fifth of a second even on a slow link. Messages that must stay in order also use the lane while it isn't empty.
+// A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
+// don't fit in a single piece therefore go through a separate queue, the lane. Only a window of the lane's bytes may be in flight
+// without an acknowledgement. All other messages overtake the lane. The window adapts to how long recent pieces took, so that a
+// heartbeat waits about a fifth of a second even on a slow link. Messages that must stay in order also use the lane while the
+// lane isn't empty.
 //
-//   Each piece carries its offset in the lane. Two sessions may lead to one replica, and pieces on a session that breaks are lost
-//   silently. The receiver then drops the incomplete message, and Raft, which retries unanswered messages, sends it again. A
-//   message is never assembled across a gap.
+// Each piece carries its offset in the lane. Two sessions may lead to one replica, and if a session breaks, its pieces are lost
+// silently. The receiver then drops the incomplete message. Raft retries unanswered messages, and so sends the message again. A
+// message is never assembled across a gap.
 
 import Primitives
 
@@ -23,7 +24,8 @@ struct LargeMessageSender {
     /// The offset of the next piece, and the offset that the receiver has acknowledged.
     private var (sent, taken): (UInt64, UInt64) = (0, 0)
     private var movedAt = MonotonicTime(nanoseconds: 0)
-    /// The number of bytes that may be in flight. `mark` is the piece whose round trip is timed to adjust this window.
+    /// `window` is the number of bytes that may be in flight. `mark` identifies the piece whose round trip is being timed to
+    /// adjust `window`.
     private var window = UInt64(Limits.groupPartBytes)
     private var mark: (position: UInt64, sentAt: MonotonicTime)?
 
@@ -53,7 +55,8 @@ struct LargeMessageSender {
     mutating func nextPiece(at now: MonotonicTime) -> [UInt8]? {
         guard let message = messages.first else { return nil }
         if sent - taken >= window {
-            // Reopen the window after a timeout, because lost pieces are never acknowledged.
+            // The window is full. After a timeout, treat all sent pieces as acknowledged, because lost pieces never get an
+            // acknowledgement.
             guard movedAt + Limits.groupLaneTimeout <= now else { return nil }
             taken = sent
             movedAt = now
@@ -85,7 +88,7 @@ struct LargeMessageReceiver {
     private var bytes: [UInt8] = []
     private var next: UInt64 = 0
     private var told: UInt64 = 0
-    /// Whether the current message can't be completed, because its first or another piece never arrived.
+    /// Whether the current message can't be completed, because a piece is missing (possibly the first).
     private var isTorn = true
 
     enum Outcome {

@@ -84,7 +84,8 @@ extension StrongReplica {
     mutating func runRequest(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         let time = clock.groupTime(now)
         clock.synchronize(time.wall, at: now)
-        // Set `appliedIndex` to the new entry's index now, because clients that are served meanwhile see its changes.
+        // Advance `appliedIndex` now to the index that this request's log entry will get. Clients that are served in the meantime
+        // already see the request's changes.
         appliedIndex = (core?.lastPosition.index ?? appliedIndex) + 1
         server.keyspace.large.isUnderstood = allMembersReadSummaries
         var answers: [ForwardedCallsReply] = []

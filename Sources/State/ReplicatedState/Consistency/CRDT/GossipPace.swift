@@ -1,30 +1,31 @@
-// Rate control for the digests and repairs that peers are sent.
+// Limits the rate at which digests (state summaries) and repairs (missing deltas) are sent to peers.
 //
 // Theory of operation
 //
-//   A peer that is merely slow looks like one that has lost deltas. If all other replicas then sent it everything that it lacks,
-//   at each of its digests, it would fall further behind. So with many peers, only three at a time relay to it, and the pauses
-//   between repairs grow.
+// A peer that is merely slow looks like one that has lost deltas. If all other replicas answered each of its digests with all the
+// missing deltas, the peer would fall further behind. So with many peers, only three replicas at a time relay deltas to that
+// peer, and the pauses between repairs grow.
 //
-//   A digest lists every replica, so only some peers get one each second. A quiet peer, whose liveness is checked by other means,
-//   gets one when the two replicas differ, and otherwise rarely.
+// A digest lists every replica, so only some peers get a digest each second. A quiet peer is one whose liveness is checked by
+// other means. Such a peer gets a digest when its state differs from this replica's, and otherwise rarely.
 
 import Primitives
 
 extension StateGossip {
     struct PeerPacing: Sendable {
         var isQuiet = false
-        /// The last digest that the peer was sent, and the version vector in the peer's own last digest.
+        /// `told` is the last digest sent to the peer. `reported` is the version vector in the last digest received from the peer.
         var told: GossipMessage.Digest?
         var reported: VersionVector?
         /// The time since which a reply to a digest has been outstanding.
         var askedAt: MonotonicTime?
-        /// The time of the next check of the peer's progress, and the number of consecutive checks that found none.
+        /// `checksAt` is when to check the peer's progress next. `stalls` counts the consecutive checks that found no progress.
         fileprivate var checksAt = MonotonicTime(nanoseconds: 0)
         fileprivate var stalls = 0
     }
 
-    /// The round-robin positions for sending digests: the most recently served peer in each category.
+    /// The round-robin positions for sending digests. Each is the peer that last got a digest in one category: peers that aren't
+    /// quiet (`loud`), quiet peers whose state differs (`changed`), and all quiet peers (`idle`).
     struct DigestRotation: Sendable {
         fileprivate var loud: InstanceID?
         fileprivate var changed: InstanceID?
@@ -32,7 +33,7 @@ extension StateGossip {
         fileprivate var idleRounds = 0
     }
 
-    /// Records a non-gossip message from a peer, and marks the peer as quiet. A quiet peer's liveness is checked without digests.
+    /// Records a non-gossip message from a peer, and marks the peer as quiet, which means that its liveness is checked without digests.
     package mutating func markPeerQuiet(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
@@ -67,7 +68,8 @@ extension StateGossip {
         return chosen
     }
 
-    /// Schedules retransmission of deltas, and relaying of other origins' deltas, if the peer lacks them and has made no progress.
+    /// If the peer lacks deltas and has made no progress, schedules sending them. This replica retransmits its own deltas, and
+    /// relays the deltas of other replicas.
     mutating func scheduleRetransmissions(
         toPeerAt index: Int, replica: ReplicaID, version: VersionVector, store: ReplicatedStore,
         now: MonotonicTime
@@ -101,8 +103,8 @@ extension StateGossip {
         peers[index].pace.checksAt = now + Limits.gossipInterval / 2 * (1 << UInt64(min(stalls, 4)))
     }
 
-    /// Returns whether this replica is one of the few whose turn it is to relay to `peer`. The replicas rank themselves by their
-    /// id hashes, starting after the peer's hash.
+    /// Returns whether this replica is one of the few whose turn it is to relay other replicas' deltas to `peer`. The replicas
+    /// take turns in the order of their id hashes, starting after the hash of `peer`.
     private func shouldRelay(
         to peer: ReplicaID, as own: ReplicaID, connectedReplicas direct: Set<ReplicaID>,
         pacing pace: PeerPacing
@@ -120,8 +122,8 @@ extension StateGossip.Peer {
 }
 
 extension Limits {
-    /// The default of `StateGossip.fewPeers`. Also the maximum number of quiet peers with a differing state that are sent a
-    /// digest per round.
+    /// The default of `StateGossip.fewPeers`. This also limits the digests per round to quiet peers (whose liveness is checked
+    /// without digests) whose state differs from this replica's.
     static let gossipFewPeers = 4
     /// The number of replicas that relay other replicas' deltas to one peer at a time.
     static let gossipRelays = 3

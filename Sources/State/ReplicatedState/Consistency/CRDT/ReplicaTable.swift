@@ -1,6 +1,6 @@
 import Primitives
 
-/// The replicas that a store knows. Each has a small index, which dots (change ids) carry instead of the replica's id.
+/// Maps each replica that a store knows to a small index. Dots (change ids) contain that index instead of the replica's id.
 struct ReplicaTable: Sendable {
     private(set) var names: [ReplicaID] = []
     private var positions: [ReplicaID: Int] = [:]
@@ -54,14 +54,15 @@ struct ReplicaTable: Sendable {
 
     func globalDot(_ dot: LocalDot) -> Dot { Dot(names[dot.replica], dot.counter) }
 
-    /// Converts a dot to its local form. Returns `none` for a dot of an unknown replica, which can't be in any cell.
+    /// Converts a dot (change id) to the form that has the replica's index instead of its id. Returns `none` if the replica is
+    /// unknown, because no stored value can have such a dot.
     func localDot(_ dot: Dot?) -> LocalDot {
         guard let dot, let position = position(of: dot.replica) else { return .none }
         return LocalDot(position, dot.counter)
     }
 
-    /// Returns whether a value wins over a concurrent one. Unless the value type decides, the later wins, and on a tie the one
-    /// from the lower replica id.
+    /// Returns whether `one` wins over the concurrently written value `other`. The value type may decide the winner. Otherwise
+    /// the later value wins, and on a tie the value from the lower replica id.
     func winsConflict<Value>(_ one: TimestampedValue<Value>, against other: TimestampedValue<Value>) -> Bool {
         if let decided = one.value.precedenceOverConcurrent(other.value) { return decided }
         if one.time != other.time { return one.time > other.time }

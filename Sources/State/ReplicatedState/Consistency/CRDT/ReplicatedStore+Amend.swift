@@ -1,4 +1,4 @@
-// Writes the follow-up changes for keys on which a remote change conflicted with a local one: see ReplicatedStore+Meet.swift.
+// Writes amendments: follow-up changes to keys where a remote change conflicted with a local change. See ReplicatedStore+Meet.swift.
 
 import Primitives
 
@@ -31,7 +31,7 @@ extension ReplicatedStore {
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
-            // Skip a key that was created again with another type.
+            // Don't restore the old contents if the key has since been created again with another Redis type.
             guard kind == nil || kind == shown.first?.contentKind else { return }
             return restoreContents(key, shown, expiry, &draft, &mutations)
         }
@@ -103,7 +103,8 @@ extension ReplicatedStore {
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
-    /// Returns whether the cell that the mutation writes currently has a written value. Increments without such a value don't count.
+    /// Returns whether the mutation's target (a string, field, member, score or stream entry) currently has an explicitly written
+    /// value. A target that has only increments doesn't count.
     private func hasWrittenValue(for mutation: Mutation) -> Bool {
         func hasRegister<Value>(_ cell: CRDTCell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
@@ -117,7 +118,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns the insertions that restore the elements that a list lacks, between those that it still has.
+    /// Returns the insertions that put the missing `elements` back into the list at `key`, between the elements that remain in
+    /// the list.
     private func insertionsToRestore(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
         let left = entries[key]?.contents.list.visibleValues(replicas) ?? []
         var insertions: [Mutation] = []
@@ -159,7 +161,8 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// Withdraws the values that `mesh state import --anew` wrote, if they would otherwise be added on top of other replicas' values.
+    /// Withdraws the values that `mesh state import --anew` wrote to `key`, where they would otherwise be summed with the values
+    /// of other replicas.
     private mutating func withdrawReimportedValues(
         _ key: ByteString, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
     ) {

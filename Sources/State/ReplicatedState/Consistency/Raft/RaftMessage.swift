@@ -47,7 +47,8 @@ package struct RaftMessage: Hashable, Sendable {
         /// The position of the entry before `entries`: the Raft paper's prevLogIndex and prevLogTerm.
         package var previous: RaftLogPosition
         package var leaderCommit: UInt64
-        /// The heartbeat round. The reply echoes it to confirm that the sender was still the leader, which reads depend on.
+        /// The number of the leader's heartbeat round. The reply echoes the number, to confirm that the sender was still the
+        /// leader. Reads depend on that confirmation.
         package var round: UInt64
         package var entries: [RaftEntry]
     }
@@ -59,7 +60,8 @@ package struct RaftMessage: Hashable, Sendable {
         package enum Outcome: Hashable, Sendable {
             /// The follower's log matches the leader's up to this index, and is durable up to it.
             case matches(UInt64)
-            /// The follower has no matching entry at `previous`. `matchHint` is the latest position at which the logs may agree.
+            /// The follower has no matching entry at the index `previous`. `matchHint` is the latest position at which the
+            /// follower's log may match the leader's.
             case differs(previous: UInt64, matchHint: RaftLogPosition)
         }
     }

@@ -101,9 +101,10 @@ package struct RaftConfiguration: Hashable, Sendable {
     /// The lowest incarnation number for this start, derived from the clock. Otherwise a rolled-back disk would repeat an
     /// incarnation, and the group would mistake new requests for already answered ones.
     package var leastIncarnation: UInt64 = 0
-    /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
+    /// The size of a snapshot chunk, in bytes. Also limits the total size of the entries in one message, unless a single entry is
+    /// larger.
     package var batchBytes: Int
-    /// How long entries are delayed for followers that the quorum doesn't need, or nil for no delay.
+    /// How long the leader waits before sending entries to followers that aren't needed for a quorum. Nil means no delay.
     package var deferral: MonotonicTime.Duration?
 
     package init(

@@ -2,16 +2,18 @@
 //
 // Theory of operation
 //
-//   An entry is due (still to be delivered) if it is after the group's start and has no record of a delivery. With a single
-//   writer (`strong`), a delivery simply moves the start. Under `eventual` consistency, another replica's entry may arrive with
-//   an ID below those delivered long ago. So the start doesn't move, and each entry gets its own records: `delivery` while it is
-//   pending, and `done` from its acknowledgement until it is deleted. This gives the following rules:
+// An entry is due (still to be delivered) if it comes after the group's start position and has no record of a delivery. With a
+// single writer (`strong`), a delivery simply advances the start position. Under `eventual` consistency, another replica's entry
+// may arrive with a lower ID than entries that were delivered long ago. So the start position stays fixed, and each entry gets
+// its own records: `delivery` while the entry is pending, and `done` from its acknowledgement until its deletion. The resulting
+// rules are:
 //
-//   - An entry that arrives late has no record, and so is due.
-//   - `done` overrides a `delivery` that another replica wrote concurrently, so acknowledgements accumulate.
-//   - If two XGROUP CREATE or SETID commands leave two starts, the lower applies. A group without a start doesn't exist, even if
-//     other records remain.
-//   - Records carry the entry's fingerprint. If a merge replaces a done entry with another of the same ID, the new one is due.
+// - An entry that arrives late has no record, and so is due.
+// - `done` overrides a `delivery` that another replica wrote concurrently, so acknowledgements accumulate.
+// - If two XGROUP CREATE or SETID commands leave two start positions, the lower applies. A group without a start position doesn't
+//   exist, even if other records remain.
+// - Records carry the entry's fingerprint (content hash). If a merge replaces an acknowledged entry with another of the same ID,
+//   the new entry is due.
 
 /// A stream's consumer group. Its records are changed only through `StreamObject.apply`.
 final class StreamGroup {
@@ -50,8 +52,8 @@ final class StreamGroup {
     private(set) var pending = SortedEntryIDSet()
     private var consumerBytes = 0
 
-    /// `searchFrom` and `highestRecorded` bound the search for undelivered entries. No entry below `searchFrom` is undelivered,
-    /// and no entry above `highestRecorded` has a delivery or acknowledgement record.
+    /// `searchFrom` and `highestRecorded` bound the search for undelivered entries. That search can skip all entries below
+    /// `searchFrom`. No entry above `highestRecorded` has a delivery or acknowledgement record.
     var searchFrom = EntryID.least
     private(set) var highestRecorded = EntryID.least
 
