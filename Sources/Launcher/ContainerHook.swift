@@ -3,7 +3,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// `mesh-launch --ready` and `--withdraw`, for container engines, which can't query a unix socket themselves.
+/// Implements `mesh-launch --ready` and `--withdraw`, each of which sends an HTTP request to the sidecar. Container engines run
+/// these commands, because an engine can't query a unix socket itself.
 struct ContainerHook {
     static let ready = ContainerHook(method: "GET", path: "/ready", failure: "not ready")
     static let withdraw = ContainerHook(method: "POST", path: "/withdraw", failure: "cannot withdraw")

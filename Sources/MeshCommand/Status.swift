@@ -77,7 +77,7 @@ struct Status: Command {
                 + fold.hiddenWorkloadsNote(count: instances.count - shown.count), exitCode: exitCode)
     }
 
-    /// Returns the status from other hosts, or nil if this host should answer instead.
+    /// Returns the status of instances as reported by other hosts, or nil if the command should show this host's status instead.
     private func remoteStatus(_ paths: MeshPaths, _ guests: [GuestInstance]) throws -> CommandOutput? {
         guard
             hosts.host != nil

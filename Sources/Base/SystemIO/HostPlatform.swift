@@ -39,8 +39,8 @@ package enum HostPlatform: Equatable, Sendable {
         }
     }
 
-    /// A suggestion to use `--beside`, to append to the advice when a container's settings prevent a launch. Empty outside
-    /// application containers.
+    /// A suggestion to use `mesh-launch --beside`, appended to the error's advice when a container's settings prevent a launch.
+    /// Empty unless mesh runs in an application container, such as docker's.
     package var besideModeSuggestion: String {
         self == .container
             ? "; or run mesh-launch --beside, which needs no such setting (see docs/guides/containers.md)"

@@ -19,7 +19,7 @@ package final class NodeClient {
         case tombstone([UInt8])
         /// A message about the domain's signed policy.
         case policy(PolicyMessage)
-        /// The node's endpoints and the relays through which peers on other hosts reach this sidecar, and this host's zone.
+        /// How peers on other hosts reach this sidecar: through the node's endpoints, or through `relays`. `zone` is this host's zone.
         case reachable([Endpoint], relays: [Endpoint], zone: Zone?)
         /// The relays to use for hosts that this host can't reach directly, and whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool)
@@ -139,8 +139,8 @@ package final class NodeClient {
         }
         let hash = announcement.certificateHash
         if let chain = chains[hash] { return report(.announcement(bytes, certificates: chain)) }
-        // The node sends each chain before its first announcement, so this chain was dropped from the cache. Queue the
-        // announcement and request the chain again.
+        // The node sends each certificate chain before the first announcement that uses it. So a missing chain was dropped from
+        // the cache. Queue the announcement, and request the chain again.
         guard waiting.count < Limits.nodeWaitingAnnouncementsMaximum else { return }
         waiting.append((hash, bytes))
         send(.certificateRequest(hash: hash))

@@ -98,7 +98,7 @@ package final class PeerLink {
     let sockets: SocketEventDispatcher
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
-    /// The current socket. While dialling, it may be replaced by the next endpoint's before the previous one has reported its close.
+    /// The current socket. During dialling, the next endpoint's socket may replace this socket before it has reported its close.
     var socket: LinkSocket?
     var phase = Phase.connecting
 
@@ -134,7 +134,8 @@ package final class PeerLink {
     /// The streams that have data to send and flow-control credit, and are waiting for room in the output.
     var waiting = CircularBuffer<LinkStream>()
     var isServingWaiting = false
-    /// The number of sending turns given to streams that joined the back of the queue rather than the front.
+    /// The number of turns to send that streams have had after joining the back of the send queue. Turns of streams that jumped
+    /// to the front aren't counted.
     var turnsInLine: UInt64 = 0
     /// The state store messages that are waiting for room in the output.
     var stateMessages = CircularBuffer<[UInt8]>()
@@ -268,7 +269,7 @@ package final class PeerLink {
         return id
     }
 
-    /// Makes `end` the receiver of the stream's data, replacing the one that opened the stream.
+    /// Makes `end` the receiver of the stream's data, in place of the handler that opened the stream.
     package func replaceStreamHandler(of id: StreamID, with end: any LocalStreamHandler) {
         guard let stream = streams[id] else { return end.receiveReset(.sessionLost) }
         stream.end = end
@@ -348,7 +349,8 @@ final class LinkStream {
     /// Whether `write` has returned false, so that the writer is waiting for `streamDidBecomeWritable`.
     var isBlocked = false
     var isWaiting = false
-    /// The value of the link's `turnsInLine` when this stream last went to the front of the send queue.
+    /// The value of `PeerLink.turnsInLine` when this stream last jumped to the front of the send queue. The stream may jump again
+    /// once that counter has changed.
     var wentFirstAt: UInt64?
     var isFirst = false
     var isTouched = false

@@ -80,7 +80,8 @@ extension TopicTable {
         handlePolicyEvents(policy?.handleFetchTimeout(at: now) ?? [], effects: &effects)
     }
 
-    /// Sends a new client the opening messages of the policy exchange: the policy heads (version summaries) and beacons.
+    /// Sends a new client the opening messages of the policy exchange: the epoch and hash of each current policy, and the
+    /// freshness beacon if there is one.
     mutating func sendInitialPolicyMessages(_ client: Client, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
@@ -116,8 +117,8 @@ extension TopicTable {
             case .send(.client(let client), let message): effects.append(.send(client, .policy(message)))
             case .send(.neighbour(let neighbour), let message):
                 effects.append(.tell(neighbour, .policy(message)))
-            // This event doesn't occur here. A node parses policies on its event loop, because it has no flow data that parsing
-            // could delay.
+            // A node never gets this request to parse a policy off the event loop. The node parses policies on its event loop,
+            // because it carries no workload traffic that parsing could delay.
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))

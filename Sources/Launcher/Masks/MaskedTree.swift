@@ -85,7 +85,8 @@ final class MaskedTree {
             let isCovered: Bool = pendingMasks.contains { MaskPlan.containsPath($0.path, bind.target) }
             guard isFirst || isCovered || needsBindMount(bind, plan) else { continue }
             let tree: Int32 = mesh_open_tree(bind.source, 0)
-            // After the first update a missing source isn't an error, because a socket disappears while its service restarts.
+            // A missing source is an error only during the initial setup. Later, the source may be a socket that disappears while
+            // its service restarts.
             guard isFirst || tree >= 0 else { continue }
             pendingBinds.append((bind, try checked(tree, "cannot bind-mount \(bind.source)")))
             if access != .following { _ = mesh_make_private(tree) }

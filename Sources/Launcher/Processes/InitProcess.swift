@@ -57,7 +57,8 @@ struct InitProcess {
         loop.run()
     }
 
-    /// Forks the workload's first process, and returns its PID and the contexts for starting more programs.
+    /// Forks the workload's first process. Returns its PID, its execution context, and the contexts for starting more programs,
+    /// by program name.
     ///
     /// - Parameter parts: the mount namespaces of the programs in `plan.parts`.
     private func startWorkload(
@@ -110,7 +111,7 @@ struct InitProcess {
         return (child, nil)
     }
 
-    /// Returns init's current mount tree if the program of the workload's image is to run as PID 1; otherwise nil.
+    /// Returns init's current mount tree if the workload has an image whose program must run as PID 1. Returns nil otherwise.
     private func mountTreeForPID1() throws(LaunchFailure) -> ProgramPIDNamespace.MountTree? {
         guard plan.isProcessOne, let image = plan.image else { return nil }
         return ProgramPIDNamespace.MountTree(

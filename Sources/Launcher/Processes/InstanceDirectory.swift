@@ -68,7 +68,7 @@ struct InstanceDirectory {
         }
     }
 
-    /// Whether the files that other processes need are still there.
+    /// Whether the directory still has the files that other processes need: the launcher's lock file, the exec socket and the config.
     var isComplete: Bool {
         FileBytes.isSameFile(lock, as: path + "/" + InstanceDirectory.launchName)
             && [MeshPaths.ordersSocketName, MeshPaths.configurationName].allSatisfy {

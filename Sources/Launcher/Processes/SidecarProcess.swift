@@ -45,8 +45,8 @@ struct SidecarSpawnPlan {
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
             guard userNamespace >= 0 else {
-                // Drop capabilities, because without a user namespace they would apply to the host. Keep only the capability that
-                // root may need to reach the executable. The sidecar drops that one itself.
+                // Drop capabilities, because without a user namespace they would apply to the host. Keep only the capability to
+                // read all files, which root may need to reach the executable. The sidecar drops that capability itself.
                 guard mesh_keep_capabilities(1 << UInt64(MESH_CAN_READ_ALL)) == 0,
                     mesh_set_no_new_privileges() == 0
                 else {

@@ -27,9 +27,10 @@ struct HostsBackup: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// The paths in the state directory that a backup excludes. Other users back up their own directories. mesh's internal
-    /// workloads refer to this machine's directories, and are recreated after a restore. Lineage records (volume histories) are
-    /// excluded, so a restored volume has no recorded history when it is compared with its copies.
+    /// The paths in the state directory that a backup excludes. Other users' directories are excluded because each user backs up
+    /// their own. mesh's internal workloads are excluded because they refer to this machine's directories; they are recreated
+    /// after a restore. Lineage records (volume histories) are excluded too, so a restored volume has no recorded history when it
+    /// is compared with its copies.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
@@ -57,7 +58,7 @@ struct HostsBackup: Command {
         {
             doubts.append("files in volumes changed during the backup")
         }
-        // Append each group of in-use volumes as a separate tar archive after the first.
+        // After the state directory's archive, append a separate tar archive for each group of volumes that are in use.
         for volumes in groups {
             let moment = PointInTimeVolumes(of: volumes, paths)
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"

@@ -94,8 +94,8 @@ extension ProjectRequest {
         return request
     }
 
-    /// Throws for a writable bind mount with a relative path. The remote host keeps its own copy of such a mount, so the run
-    /// would read outdated files, and write its output on that host.
+    /// Throws if `text` is a writable bind mount with a relative path. The command runs on a remote host, which keeps its own
+    /// copy of such a mount. So the command would read outdated files, and write its output on the remote host.
     private static func rejectWritableBind(_ text: String) throws {
         let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
             $0.split(separator: ",")

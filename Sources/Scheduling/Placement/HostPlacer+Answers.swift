@@ -1,4 +1,4 @@
-// Whether each host runs a workload, could run it, or why it can't. The CLI formats these results.
+// Reports for each host whether it runs a workload, could run the workload, or why it can't. The CLI formats these reports.
 
 import Identity
 import Orders
@@ -9,7 +9,7 @@ package struct HostPlacementReport: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum ExclusionReason: Hashable, Sendable {
         case duty(HostStatus.SchedulingStatus)
-        /// The workload must not run twice, and is bound to the named home host.
+        /// The workload must never run on two hosts at once, and is bound to its home host, which the string names.
         case home(String)
         case condition(PlacementSettings.HostConstraint)
         case volume(String, on: [String])

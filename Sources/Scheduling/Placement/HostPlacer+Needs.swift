@@ -1,8 +1,8 @@
-// Dependencies (needs): workloads that must be started, healthy or completed before another starts.
+// Dependencies (`needs`): workloads that must be started, healthy or completed before a dependent workload starts.
 //
-// A first start always waits for them. Restarts and updates wait unless the dependency was lost with its
-// host. The replacement of a lost instance doesn't wait. A running program is never stopped because of a
-// dependency.
+// A workload's first start always waits for its dependencies. Restarts and updates wait too, unless the dependency was lost
+// together with the host that ran it. The replacement of a lost instance doesn't wait. A running program is never stopped because
+// of a dependency.
 
 import Identity
 import Primitives
@@ -19,7 +19,8 @@ extension HostPlacer {
             let claim = instance.claim
             guard claim.flags.meets(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
-            // An absent host's status was loaded from disk and may be stale, so trust only its completed instances.
+            // The status of an absent host (one that sends no heartbeats) was loaded from disk and may be stale. So trust only
+            // the completed instances in that status.
             return claim.standing == .completed || !knowledge.absent.contains(instance.host)
         }
     }

@@ -5,7 +5,8 @@ import Orders
 import Placement
 
 package struct OrderedHostSettings: Equatable {
-    /// The raw value of a `HostStatus.SchedulingStatus`, or `PlacementOrder.removedDuty`.
+    /// The host's scheduling status, as the raw value of a `HostStatus.SchedulingStatus`; `PlacementOrder.removedDuty` for a
+    /// removed host.
     package var duty: String = HostStatus.SchedulingStatus.open.rawValue
     package var labels: [String: String] = [:]
 
@@ -13,7 +14,7 @@ package struct OrderedHostSettings: Equatable {
     /// takes precedence because an absent host's status may not reflect it.
     package init(of name: String, after last: PlacementOrder?, _ view: DomainVolumeView) {
         let present: HostStatus? = view.status(of: name)
-        // A host that rejoins after its removal may be a different machine, so its previous settings are ignored.
+        // Ignore the previous settings of a host that has rejoined after being removed, because it may now be a different machine.
         if case .host(_, let duty, let labels)? = last?.subject,
             duty != PlacementOrder.removedDuty || present == nil && last?.hostKeyID == nil
         {

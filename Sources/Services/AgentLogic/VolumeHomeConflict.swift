@@ -1,7 +1,8 @@
-// A volume whose services have different home hosts, and so write to different data under one name.
+// A volume that is mounted by services with different home hosts (the hosts that store their volumes). The services therefore
+// write to different data under one volume name.
 //
-// Earlier releases created such splits, and two managers that apply at the same moment still can. Both sides keep running, and
-// only a user can decide which data to keep.
+// Earlier releases created such splits, and two managers that run `mesh apply` at the same moment still can. The services on both
+// hosts keep running, and only a user can decide which data to keep.
 
 import Identity
 import Orders

@@ -20,17 +20,19 @@ struct HTTPConnectionOrigin: Equatable {
 
 /// A command from the sidecar to its HTTP process.
 enum HTTPProcessCommand: Equatable {
-    /// Sets or replaces the request rules for one client and port, under the given index.
+    /// Sets or replaces the rules for the HTTP requests of one client to one port. The `Int` is the index by which other messages
+    /// refer to these rules.
     case grant(Int, HTTPRequestPermissions)
     /// Starts inspecting a connection to the program's HTTP port, given the streams to the client and the program.
     case inspect(HTTPConnectionOrigin, caller: UInt32, program: UInt32)
     /// Sets, replaces or removes the load-balancing route with this number.
     case route(Int, RequestRoutingTable?)
-    /// Starts load-balancing the connection on this stream to a callee's HTTP port.
+    /// Starts load-balancing the requests of a connection to a callee's HTTP port. The `UInt32` is the ID of the stream that
+    /// carries the connection.
     case balance(UInt32, route: Int)
     /// Reports which callee instance an upstream stream has connected to.
     case opened(UInt32, LinkID)
-    /// Requests all pending counters, followed by a `synced` report.
+    /// Asks the HTTP process to report all pending counters, and then to send a `synced` report.
     case sync(measuresBacklog: Bool)
 }
 
@@ -43,14 +45,16 @@ enum HTTPProcessReport: Equatable {
     /// A response is no longer authorized, so the sidecar must drop any of its data that is still buffered.
     case revoked(HTTPConnectionID)
     case synced(backlog: UInt32)
-    /// Requests a new upstream, on the given stream, for a load-balanced connection.
+    /// Asks the sidecar to open a new upstream (a connection to a callee instance) for the load-balanced `connection`. The first
+    /// value is the ID of the stream that will carry the upstream.
     case open(UInt32, connection: UInt32, preferred: LinkID?)
     /// A load-balanced connection needs no more upstream connections.
     case released(UInt32)
     case summary(RequestSummary, route: Int)
     /// The number of retries since the previous `retried` report.
     case retried(UInt64)
-    /// A request has timed out while queued in the HTTP process. `connection` is nil unless this is the client's sidecar.
+    /// A request has timed out while queued in the HTTP process. `connection` is set in the client's sidecar, and nil in the
+    /// server's sidecar.
     case expired(connection: UInt32?, request: String, reason: String)
 
     /// The protocol version, which must be incremented whenever these messages change. After an upgrade, a restarted HTTP process

@@ -102,7 +102,8 @@ extension PortProxy {
         passToEventLoop(connection, by: line)
     }
 
-    /// Passes a connection to the event loop, because its port forwards to another workload. The event loop handles it as a flow.
+    /// Passes a connection whose published port forwards to another workload to the sidecar's event loop. The event loop handles
+    /// the connection as a flow to that workload.
     private func passToEventLoop(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, by line: PortPublication
     ) {
@@ -236,8 +237,8 @@ extension PortProxy {
             _ = handleReset(connection, isClient: false, error: errno)
             return
         }
-        // Registering a socket with epoll reports its pending input. A client that sent a PROXY header is already registered, so
-        // read its pending input here.
+        // Registering a socket with epoll triggers an event for input that is already waiting. A client that sent a PROXY header
+        // was registered earlier and gets no such event, so read its waiting input here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
             _ = forwardInput(connection, isFromClient: true, readsUntilEmpty: true)

@@ -245,8 +245,8 @@ extension StateProcessSettings {
         }
         var replica = StateReplica(eventualSettings(seed: random.next()), at: now)
         if workload == WorkloadName.domainStore.description {
-            // Keep no log for absent replicas of the domain store. The log may contain plaintext deployment orders that have
-            // since been encrypted, and a new replica would receive them.
+            // In the store that all hosts share, retain no change log for absent replicas. The log may contain the plaintext of
+            // deployment orders that have since been encrypted, and a new replica would receive that plaintext.
             replica.store.absentLogBytesMaximum = 0
             replica.enableMessageRouting()
         }

@@ -10,7 +10,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Handles the traffic on the workload's TAP device: egress on both datapaths, and mesh traffic on `slirp`.
+/// Handles the traffic on the workload's TAP device. With the `veth` datapath, that is traffic to destinations outside the mesh
+/// (egress). With the `slirp` datapath, it also includes traffic to other workloads.
 final class TAPNetwork: StackClientDelegate {
     /// How long a replacement sidecar retries the workload's connection attempts. It usually reconnects to its callees within a
     /// tenth of this time.
@@ -26,7 +27,7 @@ final class TAPNetwork: StackClientDelegate {
     /// Endpoints that were allowed before the stack existed.
     private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
     private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
-    /// The peers' ports to which the workload may connect on the `slirp` datapath.
+    /// The virtual addresses and ports of other workloads that this workload may connect to with the `slirp` datapath.
     private var listeners: Set<StackListener> = []
 
     init(_ driver: Driver) { self.driver = driver }
@@ -123,7 +124,7 @@ final class TAPNetwork: StackClientDelegate {
             if listeners.contains(StackListener(dial.destination, .tcp)) {
                 return stack.answerConnectionQuery(id, .open)
             }
-            // Retry for a short time in a replacement sidecar, which may not have reconnected to the callee yet.
+            // A sidecar that has just replaced another may not have reconnected to the callee yet, so retry for a short time.
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
@@ -204,7 +205,7 @@ final class TAPNetwork: StackClientDelegate {
         guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
         return driver.program.tcpConnections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
-            // On `veth`, connections within the mesh bypass the stack.
+            // With the `veth` datapath, connections to other workloads don't go through the user-space stack.
             let isCarried =
                 driver.range.contains(destination)
                 ? isSlirp && driver.range.isDialableAddress(destination)

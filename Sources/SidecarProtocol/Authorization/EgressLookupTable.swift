@@ -86,7 +86,8 @@ package struct EgressLookupTable: Sendable {
         return (waiting, name.addresses)
     }
 
-    /// Stores the addresses that are refused for `host`, and returns those that weren't refused after the previous lookup.
+    /// Stores the refused addresses from the latest lookup of `host`. Returns the newly refused ones, which the previous lookup
+    /// didn't store.
     package mutating func updateRefusedAddresses(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
         let before = names[host]?.refused ?? []
         names[host]?.refused = addresses

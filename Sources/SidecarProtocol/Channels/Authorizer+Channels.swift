@@ -51,7 +51,7 @@ extension Authorizer {
     }
 }
 
-/// A cache of the policy's verdicts on single channels to one other workload.
+/// Caches, for each pub/sub channel, whether the policy allows its messages between this workload and one other workload.
 package struct ChannelVerdictCache {
     private var epoch: DecisionEpoch?
     private var known: [[UInt8]: Bool] = [:]

@@ -1,4 +1,4 @@
-// The values that the sidecar and its HTTP process exchange to balance by request.
+// The values that the sidecar and its HTTP process exchange to load-balance individual HTTP requests.
 
 import Identity
 import Primitives
@@ -32,7 +32,8 @@ package struct RequestRoutingTable: Hashable, Sendable {
 
     package var instances: [Instance]
     package var split: TrafficSplit?
-    /// The starting point of this caller's `TrafficSplitSequence`, which distributes requests over a traffic split.
+    /// The starting point of this caller's `TrafficSplitSequence`, which distributes requests over the callee's versions by their
+    /// weights.
     package let point: UInt64
 
     package init(instances: [Instance] = [], split: TrafficSplit? = nil, point: UInt64 = 0) {

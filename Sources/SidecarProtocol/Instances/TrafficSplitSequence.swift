@@ -2,14 +2,16 @@
 //
 // Theory of operation
 //
-//   With random choice, the shares would be off by one percent in one of twenty runs of 10,000 flows. Instead, each
-//   flow gets a point on a circle whose arcs are the versions, and a caller's consecutive points are the golden
-//   ratio apart, which spreads them as evenly as possible. If thousands of callers have only a flow or two each,
-//   their first points matter just as much, so a callee numbers its callers, and their first points are √2 apart.
-//   The two steps have no common multiple, so any subset of the callers and of their flows is spread evenly too.
+//   With random choice, the shares would be off by one percent in one of twenty runs of 10,000 flows. Instead, each version gets
+//   an arc of a circle, and each flow gets a point on the circle, which selects the version. A caller's consecutive points are
+//   the golden ratio apart, which spreads them as evenly as possible.
+//
+//   If thousands of callers have only a flow or two each, the callers' first points matter just as much. So a callee numbers its
+//   callers, and consecutive callers start √2 apart. The two steps have no common multiple, so any subset of the callers and of
+//   their flows is spread evenly too.
 
 package struct TrafficSplitSequence: Hashable, Sendable {
-    /// The next flow's position on the circle, whose full circumference is 2⁶⁴.
+    /// The next flow's position on the circle whose arcs are the callee's versions. The circle's circumference is 2⁶⁴.
     private var point: UInt64
 
     /// The steps between consecutive flows and between consecutive callers: (√5 - 1) / 2 and √2 - 1 of the circle.
@@ -19,7 +21,8 @@ package struct TrafficSplitSequence: Hashable, Sendable {
     /// Creates a sequence whose starting point is derived from the number that the callee assigned to this caller.
     package init(caller: UInt64) { point = caller &* TrafficSplitSequence.callerStep }
 
-    /// Creates a sequence that starts at `point`, for callees that don't number their callers.
+    /// Creates a sequence that starts at `point`. Used if the callee assigns its callers no numbers from which to derive a
+    /// starting point.
     package init(at point: UInt64) { self.point = point }
 
     /// Returns the next flow's point on the circle, and advances the sequence.

@@ -116,7 +116,7 @@ package struct CompiledPolicy: Sendable {
 
     /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
-    /// - Parameter needsRule: whether `unmatched: deny` applies even if no rule allows any of the flow's requests.
+    /// - Parameter needsRule: whether an enforced `unmatched: deny` restricts the flow even if no rule allows any of its requests.
     package func requestRestriction(
         _ question: PolicyQuery, at time: PolicyClockReadings, needsRule: Bool = true
     )
@@ -224,7 +224,8 @@ package struct CompiledPolicy: Sendable {
 }
 
 extension PolicyQuery {
-    /// Returns the queries against which a rule with this action is matched: this one, and the applicable ones in `beside`.
+    /// Returns the queries to match a rule against: this query, and the alternative descriptions of the same flow in `beside`.
+    /// For an allow rule, only the alternatives with `mayAllow` are included.
     fileprivate func matchableQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }

@@ -60,7 +60,7 @@ package struct PolicyDocument: Hashable, Sendable {
     package var locks: [PolicyLock] = []
     /// The keys that may sign freshness beacons. If there are any, flows also require a beacon that is no older than the lease.
     package var freshnessKeys: [SigningPublicKey] = []
-    /// The versions (heads) of the earlier policies that this document replaces, including policies that conflicted with each other.
+    /// The epoch and hash of each earlier policy that this document replaces, including policies that conflicted with each other.
     package var settles: [PolicyHead] = []
     /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
@@ -74,7 +74,7 @@ package struct PolicyDocument: Hashable, Sendable {
 
     package var ruleCount: Int { rules.count + channelRules.count + requestRules.count }
 
-    /// The rules of all kinds. Setting them sorts each into its list.
+    /// The rules for flows, channels and HTTP requests together. The setter puts each rule into the list for its kind.
     package var allRules: [PolicyRule] {
         get { rules + channelRules + requestRules }
         set {

@@ -2,14 +2,15 @@
 //
 // Theory of operation
 //
-//   A lock or revocation can be added, withdrawn and added again. The number of these changes (turns) shows which of
-//   two policies has the later state, and an odd number means that the entry is active. An entry that was never
-//   withdrawn needs no count. Merging takes the greater count of each entry, so the order of merges doesn't matter.
+//   An entry (a lock or a revocation) can be added, withdrawn and added again. A policy's ledger counts these changes, in
+//   `turns`. The greater count shows which of two policies has the entry's later state, and an odd count means that the entry is
+//   active. An entry that was never withdrawn needs no count. Merging takes the greater count of each entry, so the order of
+//   merges doesn't matter.
 //
-//   The mode, rules, splits and other settings of a policy file are merged as a unit: the last ones signed win.
+//   The mode, rules, splits and other settings of a policy file are merged as a unit: the settings that were signed last win.
 //
-//   A release that doesn't know the ledger copies it unchanged into the next policy, which the ledger's epoch
-//   reveals. Such a policy simply replaces the earlier ones.
+//   A release without ledger support copies the ledger unchanged into the next policy. The ledger's epoch (version number) then
+//   differs from the policy's. Such a policy simply replaces the earlier policies.
 
 import Identity
 import Primitives
@@ -17,7 +18,7 @@ import Primitives
 package struct PolicyMergeLedger: Hashable, Sendable {
     package struct ChangeCount: Hashable, Sendable {
         package var count: UInt64
-        /// The expiry of a lock, after which its change count is discarded. Nil for a revocation.
+        /// For a lock, the time at which it expires and its change count is discarded. Nil for a revocation.
         package var until: WallTime?
     }
 
@@ -49,7 +50,8 @@ extension PolicyDocument {
         Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
     }
 
-    /// The change counts of all entries that the policy knows, including its current locks and revocations.
+    /// How often each lock and revocation has been added or withdrawn, by ledger ID. Covers the ledger's entries and the policy's
+    /// current locks and revocations.
     private var changeCounts: [[UInt8]: PolicyMergeLedger.ChangeCount] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
@@ -135,7 +137,8 @@ extension PolicyDocument {
         ledger = next
         next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
         ledger = next
-        // List the replaced policies in `settles`, so that earlier releases that hold any of them accept this one instead.
+        // List the replaced policies in `settles`. A process of an earlier release that holds one of those policies then accepts
+        // this policy in its place.
         var heads = held.map(\.head)
         for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {

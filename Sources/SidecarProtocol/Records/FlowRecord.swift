@@ -6,7 +6,7 @@ import Workloads
 package struct FlowRecord: Hashable, Sendable {
     package enum Event: String, Hashable, Sendable {
         case open, minute, close, denied, refused
-        /// The number of times that an already recorded refusal occurred. Written once, when the sidecar exits.
+        /// A summary of how often a refusal that is already in the log occurred. Written once, when the sidecar exits.
         case repeated
     }
 

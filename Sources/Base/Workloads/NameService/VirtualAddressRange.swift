@@ -95,7 +95,7 @@ package struct LaunchAddressRanges: Hashable, Sendable {
     /// The environment variable that holds the address range for workloads that have no range yet. The variable may instead hold
     /// the value `earlier`.
     package static let variable = "MESH_ADDRESSES"
-    /// The value of `MESH_ADDRESSES` for a workload that was created by a release with only the original range.
+    /// The value of `MESH_ADDRESSES` for a workload that an earlier release created. Those releases used only the range 198.18.0.0/15.
     package static let earlier = "earlier"
 
     package init(_ own: VirtualAddressRange = .original, alias: VirtualAddressRange? = nil) {

@@ -54,7 +54,7 @@ package struct Schedule: Hashable, Sendable {
     /// The minimum tolerance for a late start, which applies even if `lateness` is shorter.
     private static let moment = MonotonicTime.Duration.seconds(30)
 
-    /// Returns whether a scheduled time has passed since `last`, and it isn't too late to start for it.
+    /// Returns whether a scheduled start time has passed since `last`, and is recent enough that the start may still be performed.
     package func isDue(since last: WallTime, at now: WallTime, _ offset: ZoneOffset) -> Bool {
         let begin = lateness.map { max(last, now - max($0, Schedule.moment)) } ?? last
         return nextStartTime(after: begin, zoneOffset: offset).map { $0 <= now } ?? false

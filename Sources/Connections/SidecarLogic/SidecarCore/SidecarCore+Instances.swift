@@ -37,8 +37,8 @@ extension SidecarCore {
         links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
-    /// Returns whether the instance on session `id` can accept a flow to `port`. Returns nil if the instance has sent no verdicts
-    /// yet, or if the two ends have never agreed on a policy.
+    /// Returns whether the callee instance on session `id` can accept a flow to `port`. Returns nil if the instance hasn't sent
+    /// its verdicts (which ports it allows) yet, or if the two sidecars have never agreed on a policy.
     func portAvailability(_ port: ServicePort, on id: LinkID) -> Availability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
@@ -92,12 +92,13 @@ extension SidecarCore {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
-    /// The progress of discovering peers, such as the callees for which `calls` lists no ports: finished, no instance announced
-    /// yet, or connecting.
+    /// How far the discovery of a set of peers has progressed, such as the callees for which `calls` lists no ports. The cases
+    /// mean: finished, no instance announced yet, and connecting to an announced instance.
     package enum DiscoveryProgress: Comparable { case complete, unannounced, meeting }
 
     package var calleeDiscovery: DiscoveryProgress {
-        // Ignore this workload's own instances until one is announced, so that instances that start together don't wait for each other.
+        // If this workload calls its own instances, ignore that callee until an instance is announced. Otherwise instances that
+        // start together would wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
                 && (!isOwnReplicatedWorkload(name) || !callee.providers.isEmpty)
@@ -114,7 +115,8 @@ extension SidecarCore {
 
     // MARK: Waiting for instances
 
-    /// Resumes the queries and flows that wait for a callee, unless a better instance may still respond.
+    /// Resumes the DNS queries and flows that wait for the callee `name`. They keep waiting while a better instance of the callee
+    /// may still respond.
     mutating func resumeWaitingQueriesAndFlows(_ name: WorkloadName) {
         guard let callee = callees[name], hasReceivedPortVerdicts(name) else { return }
         if !callee.isSettled {

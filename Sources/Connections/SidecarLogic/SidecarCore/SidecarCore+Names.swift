@@ -1,4 +1,4 @@
-// The workload's DNS queries, and the listeners on the addresses that they return.
+// Answers the workload's DNS queries, and opens listeners on the virtual addresses in the answers.
 
 import Identity
 import Primitives
@@ -51,8 +51,8 @@ extension SidecarCore {
             return .nameError
         }
         let tag: InstanceAddressTag? = addresses?.instanceTag(at: asked)
-        // Remember whether the mesh address or its loopback form was queried. Programs often follow a reverse lookup with a
-        // forward lookup, and compare the addresses.
+        // Remember whether the query was for the caller's mesh address or for that address's loopback form, so that a forward
+        // lookup returns the same form. Programs often follow a reverse lookup with a forward lookup, and compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
                 tag != nil && VirtualAddressTable.isLoopbackSourceAddress(asked)
@@ -103,8 +103,9 @@ extension SidecarCore {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
-    /// Resolves a group name, such as `db` for `db-0.db` and `db-1.db`, to the addresses of this workload and of the members that
-    /// have open ports. Returns nil for other names, for queries that get no address, or if no member is known yet.
+    /// Resolves the name of a group of workloads, such as `db` for the members `db-0.db` and `db-1.db`. The answer has the
+    /// addresses of the members with open ports, and of this workload if it is a member. Returns nil for other names, for query
+    /// types that get no address, or if no member is known yet.
     private func groupNameAnswer(for question: NameServiceQuery, _ query: DNSQueryID) -> NameServiceAnswer? {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
@@ -157,7 +158,8 @@ extension SidecarCore {
         guard callee.queries.count < Limits.heldQueriesMaximum else {
             return effects.append(.answer(query, .serverFailure))
         }
-        // Measure the hold time from the first query, because a resolver with a short timeout sends retries.
+        // Measure the answer's maximum delay from the first query for this callee, because a resolver with a short timeout
+        // repeats its query.
         let isFresh = callee.askedAt.map { now.monotonic - $0 >= Limits.queryPause } ?? true
         let since = isFresh ? now.monotonic : callee.askedAt ?? now.monotonic
         callees[name]?.askedAt = since
@@ -226,7 +228,7 @@ extension SidecarCore {
         answerNameQuery(query, held)
     }
 
-    // MARK: Listeners
+    // MARK: Listeners on the callees' addresses
 
     /// Opens and closes the listeners on a callee's address to match the callee's verdicts (which ports it allows).
     mutating func refreshListeners(of name: WorkloadName) {
@@ -278,8 +280,8 @@ extension SidecarCore {
 
     private func desiredListenerPorts(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
         if hasReceivedPortVerdicts(name) {
-            // If `calls` lists no port, a port that the callee hasn't opened yet gets no listener, so connections to it are
-            // refused. An existing listener stays open while another instance starts.
+            // If `calls` lists no port for the callee, open no listener for a port that the callee's program hasn't opened yet.
+            // Connections to that port are then refused. An existing listener stays open while another instance starts.
             let reported = mergedPortVerdicts(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
@@ -303,8 +305,8 @@ extension SidecarCore {
         if hasNew { persistAddresses() }
         for name in callees.keys.sorted() {
             refreshListeners(of: name)
-            // Connect without waiting for a DNS query, because a program may use a cached address. Ports that `calls` doesn't
-            // list are known only once the callee has reported them.
+            // Connect to some callees now, without waiting for a DNS query, because a program may use a cached address. If
+            // `calls` doesn't list a callee's ports, the sidecar learns them only from the callee's report.
             let isPublished = configuration.publish.contains { $0.callee == name }
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil

@@ -1,13 +1,14 @@
-// Flows restricted to a subset of a callee's instances: a version, a single instance, or the local host.
+// Flows restricted to a subset of a callee's instances: those of one version, a single instance, or those on the local host.
 //
 // Theory of operation
 //
-//   Each version and each instance has its own address, with listeners for the ports that its members allow.
-//   These addresses have the same access rules as the workload. A subset in use gets a session even beyond
-//   the session limit.
+//   Each version and each instance has its own virtual address, with listeners for the ports that the subset's instances allow.
+//   These addresses have the same access rules as the workload's address. A subset in use gets a session even beyond the session
+//   limit.
 //
-//   An instance's address never routes to an instance with another label. Its flows wait during a replacement
-//   (+Leaving), and are refused after a stop or a crash.
+//   An instance's address stands for its label (its name within the workload), and never routes to an instance with another
+//   label. Flows to the address wait while the instance is replaced (SidecarCore+Leaving.swift), and are refused after a stop or
+//   a crash.
 
 import Identity
 import Primitives
@@ -27,14 +28,14 @@ extension SidecarCore {
     struct SubsetRoute {
         /// The subset's virtual address. Nil for `.ownHost`, whose flows arrive through a published port.
         var address: UInt32?
-        /// Whether the program has resolved or dialled the subset.
+        /// Whether the workload's program has looked up the subset's name or connected to its address.
         var isWanted: Bool
         var listeners: Set<ServicePort> = []
-        /// The ports on which flows wait for the replacement of an instance in this subset. See `Callee.awaited`.
+        /// The ports on which flows wait while an instance of this subset is being replaced. See `Callee.awaited`.
         var awaited: Set<ServicePort> = []
     }
 
-    // MARK: Members
+    // MARK: Subset membership
 
     /// Returns the subset that an address represents, or nil for a whole workload's address.
     func subset(at address: UInt32) -> InstanceSubset? {
@@ -107,7 +108,7 @@ extension SidecarCore {
         return Array(coming[known...])
     }
 
-    /// Marks a subset as in use, and connects to it.
+    /// Marks a subset of the callee's instances as in use, updates the callee's listeners, and connects to the callee.
     mutating func startUsingSubset(_ subset: InstanceSubset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true

@@ -33,7 +33,8 @@ extension Neighbours {
         if isGuestIssuerOutdated(former) { perform(neighbourhood.reconnectAfterGuestRenewal(at: .current())) }
     }
 
-    /// Returns whether this guest's current certificate has a different root or token than `issuer`.
+    /// Returns whether the guest's current certificate differs from the certificate `issuer` in the root that signed it or in its
+    /// guest token.
     func isGuestIssuerOutdated(_ issuer: Certificate?) -> Bool {
         guard let issuer, let guestIssuer else { return false }
         return issuer.issuerKeyID != guestIssuer.issuerKeyID

@@ -40,7 +40,8 @@ extension TopicServer {
         exit(0)
     }
 
-    /// Exits if the node's lock or socket files were removed, because clients can't find this node and would start a second.
+    /// Exits if the node's lock or socket files were removed. Without these files, clients can't find this node, and would start
+    /// a second node.
     func exitIfFilesRemoved() {
         guard !directory.hasAllFiles else { return }
         stop("its files in \(directory.paths.nodeDirectory) were removed", exitCode: NodeProgram.failure)

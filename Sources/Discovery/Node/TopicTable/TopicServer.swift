@@ -259,7 +259,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .dismiss(let guest, let reason): neighbours?.disconnectGuest(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
-            // Signal the main thread to reload the config, because running the config compiler would block the event loop.
+            // Send SIGHUP, so that the main thread reloads the config. Running the config compiler here would block the event loop.
             kill(getpid(), SIGHUP)
         case .invite(let client, let secret, let duration, let addresses):
             guard let neighbours, neighbours.isListening else {
@@ -378,7 +378,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 table.restoreReplacedPolicy(bytes)
             }
         } catch {
-            // Continue without the policy. Sidecars whose certificates require it block all traffic, and a neighbour may send it again.
+            // Continue without the policy, which a neighbouring node may send again. Until then, sidecars whose certificates
+            // require the policy block all traffic.
             logger.error("\(error)")
         }
     }
@@ -420,7 +421,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
         neighbours?.disconnectRevokedNeighbours(keyIDs: table.revokedIssuers)
         neighbours?.updateInternetDiscovery()
-        // Reevaluate the manager statements, because a takeover may be acceptable under the new policy.
+        // Have the issuer recheck the manager statements (signed changes to the set of managers), because the new policy may make
+        // a takeover acceptable.
         neighbours?.scheduleStatementImport()
     }
 
@@ -442,7 +444,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // The launcher may still be running, so leave the directory to it or to a later launch.
+                // The launcher can't be watched, but may still be running. Leave the directory's removal to that launcher or to a
+                // later launch.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }

@@ -1,11 +1,14 @@
-// The host agent's single `mesh/host-call` workload, through which all its jobs call other hosts.
+// The host agent's single `mesh/host-call` workload, through which all of the agent's jobs connect to other hosts.
 //
 // Theory of operation
 //
-//   Jobs are child processes. For each link, a job requests a copy of the workload's channel from the agent, and the agent starts
-//   the workload if it has none that may call that host. The workload runs until the last copy of its channel is closed. So the agent
-//   replaces it by closing its own copy, which interrupts no transfer. It does so when the workload has exited, a call has failed, the
-//   host's trust has changed, or no job has used it for a while. The agent never waits for a start: dial requests queue in the channel.
+// Jobs are child processes of the agent. For each connection, a job asks the agent for a copy of the workload's channel (the
+// socket for dial requests). The agent starts the workload unless it already has one that may call the requested host. The agent
+// never waits for that start, because dial requests queue in the channel.
+//
+// The workload runs until the last copy of its channel is closed. So the agent replaces the workload by closing its own copy,
+// which interrupts no transfer. The agent does so when the workload has exited, a call has failed, the host's trust files have
+// changed, or no job has used the workload for a while.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +19,8 @@ import SystemIO
 import Workloads
 
 package final class SharedHostDialer {
-    /// How long an unused workload is retained. This is longer than the interval between two copies of a volume.
+    /// How long the shared workload keeps running while no job uses it. This is longer than the interval at which a volume is
+    /// copied to another host.
     private static let idleMilliseconds: Int = 180_000
 
     private let paths: MeshPaths
@@ -56,7 +60,8 @@ package final class SharedHostDialer {
             if launch != nil { hosts = wanted }
         }
         usedAt = MonotonicTime.millisecondsExcludingSuspend()
-        // Also pass the launcher's error pipe, so that the launcher gets no SIGPIPE once the agent has closed its own copy.
+        // Also pass the job the read end of the launcher's stderr pipe. The launcher then gets no SIGPIPE after the agent has
+        // closed its own copy of that descriptor.
         if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
 

@@ -22,13 +22,13 @@ extension DomainHosts {
     /// How long a volume's home host gets to examine the volume again and report the result.
     private static let examinationMilliseconds = 5_000
 
-    /// Waits until the ordered instances run, and those that they replace have exited.
+    /// Waits until the instances of a deployment are running, and the instances that they replace have exited.
     ///
     /// - Parameters:
-    ///   - version: the version of the order that was sent; nil for the current order.
+    ///   - version: the version of the deployment order that was sent; nil for the current deployment order.
     ///   - isChange: whether one instance must show that the new version works.
-    ///   - awaitsOnlyLaunch: whether it is enough that each program was executed, even if it has failed since.
-    ///   - deadline: in `MonotonicTime.millisecondsExcludingSuspend`.
+    ///   - awaitsOnlyLaunch: whether it is enough that each program was executed, even if the program has failed since.
+    ///   - deadline: a time on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false, awaitsHealth: Bool = false,
         awaitsOnlyLaunch: Bool = false, deadline: Int? = nil
@@ -139,8 +139,8 @@ extension DomainHosts {
         return failure
     }
 
-    /// Returns a direct or transitive dependency that is blocked on its home host, if any. A blocked workload would otherwise
-    /// appear to be starting.
+    /// Returns a direct or transitive dependency that its home host has accepted but doesn't start, if there is one. Without this
+    /// check, such a dependency would appear to be starting.
     private func blockedDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
         -> WaitingWorkload?
     {
@@ -203,7 +203,8 @@ extension DomainHosts {
 
     /// Returns a failure if the deployment can't succeed, or nil to keep waiting.
     ///
-    /// - Parameter hasSettled: whether the home host has had time to examine the volumes since this order was sent.
+    /// - Parameter hasSettled: whether the host that stores the workload's volumes has had time to examine them since the
+    ///   deployment order was sent.
     private func deploymentFailure(
         of name: WorkloadName, _ progress: RolloutProgress, _ waitReason: WaitReason?, _ view: HostPlacer,
         hasSettled: Bool
@@ -238,8 +239,8 @@ extension DomainHosts {
                     "waits for \(held.workload), which cannot start: \(held.reason)",
                     fix: held.advice.joined(separator: "; "))
             }
-            // Check for a refusal, because the old instance keeps running while the runner can't store the new one, for example
-            // on a full disk.
+            // The runner may be unable to store the new version, for example on a full disk. The old instance then keeps running,
+            // so check whether the runner has reported a refusal.
             if scope == .host, let refusal = answers.first?.refusal, refusal.kind == .obstacle {
                 return .failed(
                     "cannot start: \(refusal.reason)", fix: "the runner retries by itself; see mesh ps")
@@ -254,7 +255,8 @@ extension DomainHosts {
             "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
     }
 
-    /// Looks up an unknown dependency in the domain, because a local workload may depend on a workload of the domain.
+    /// If a workload that is deployed on this host alone waits for an unknown dependency, looks the dependency up in the domain.
+    /// Such a workload may depend on a workload of the domain.
     package func resolvingUnknownDependency(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)

@@ -92,7 +92,8 @@ extension DomainHosts {
             members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
         }
         if scope == .host {
-            // Compute the group keys here, because no other host has to agree on local groups.
+            // Compute each workload's snapshot group key here. These groups are local to this host, so no other host has to agree
+            // on the keys.
             let keys: [WorkloadName: String] = SnapshotGroupPlanner(among: []).groupKeys(
                 for: members.map(\.spec))
             for (index, member) in members.enumerated() {

@@ -72,7 +72,7 @@ struct NetworkPolicies {
     typealias PortNumbers = Set<UInt16>?
 
     private(set) var policies: [Policy] = []
-    /// The findings about IPv6 blocks in egress rules, which have no effect.
+    /// The diagnostics about IPv6 address blocks in egress rules. Such blocks have no effect.
     private(set) var findings: [ComposeFinding] = []
     private let labels: (String) -> [String: String]
 
@@ -113,8 +113,8 @@ struct NetworkPolicies {
         }
         return (
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
-            // If no port is allowed yet, serve the declared ports anyway, so that a changed policy can open them while the
-            // program runs.
+            // If the policies allow no port yet, list the workload's declared ports as served anyway. A changed policy can then
+            // open these ports while the program runs.
             served.map { ($0.isEmpty ? member.dialablePorts : $0).sorted() } ?? [.any]
         )
     }
@@ -233,7 +233,8 @@ struct NetworkPolicies {
 
     // MARK: Ports
 
-    /// Returns the ports that callers dial to reach the ports that a rule allows, or nil for all ports.
+    /// Translates the program's ports that a rule allows into the ports that callers dial, such as Service ports. Returns nil if
+    /// the rule allows all ports.
     static func dialablePorts(at member: NetworkPolicySubject, allowedBy open: [PolicyPort]) -> Set<
         ServicePort
     >? {

@@ -180,7 +180,7 @@ extension PodReader {
     func downwardAPIValue(ofResource reference: ComposeValue) throws(FileNote) -> String {
         let path = try reference["resource"]?.requireString("resource") ?? ""
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
-        // A missing limit defaults to the request.
+        // If the container has no limit for this resource, use its resource request instead.
         let found =
             parts.count == 2
             ? resources?[parts[0]]?[parts[1]] ?? resources?["limits"]?[parts[1]]

@@ -1,5 +1,5 @@
-// Grants access to a project's services for callers that its file doesn't start: other projects' services in a shared network,
-// and `mesh run`.
+// Grants access to a project's services to callers that the project's compose file doesn't start. These callers are other
+// projects' services in a shared network, and instances of `mesh run`.
 
 import Applications
 import HostClient
@@ -60,7 +60,7 @@ package struct CrossProjectNetworkAccess {
         _ dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }
-        // Leave two entries free for the gateway and a port relay.
+        // Leave two entries of `accepts` free, for the two callers that can open published ports: the gateway and a port relay.
         for caller in networks.flatMap({ dormant[$0.network] ?? [] })
         where configuration.accepts.count + 2 < Limits.configurationListMaximum {
             configuration.acceptAllPorts(from: caller)

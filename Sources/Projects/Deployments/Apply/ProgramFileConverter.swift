@@ -12,7 +12,7 @@ import Workloads
 
 package struct ProgramFileConverter {
     package let path: String
-    /// The file's name as the user gave it, if that name is a symbolic link.
+    /// The symbolic link by which the user named the file, or nil if the user's name for it isn't a symbolic link.
     package var name: String?
     /// The directory that contains the file.
     package let directory: String
@@ -135,7 +135,8 @@ package struct ProgramFileConverter {
                 setting.line, "unknown mesh key \(setting.key)",
                 fix: "see docs/reference/config.md for valid keys")
         }
-        // Request rules contain spaces, so such an entry takes its whole line.
+        // Values are normally split at spaces. A caller entry with HTTP request rules contains spaces itself, so its whole line
+        // is one value.
         let hasRules: Bool = key.form == .callers && setting.value.contains("=")
         for value in key.isList && !hasRules
             ? setting.value.split(separator: " ").map(String.init) : [setting.value]

@@ -15,7 +15,7 @@ final class ComposeInputTracker: @unchecked Sendable {
     /// A cache of parsed files, because each file is needed once for the project's name and once for the rest.
     var trees: [String: [ComposeValue]] = [:]
     var usedNames: Set<String> = []
-    /// The shell's variables, plus those that an exported project supplies in their place.
+    /// The shell's environment variables, plus defaults from the variables that `mesh config export` saved with the project.
     var shell: [String: String] = [:]
     var profiles: Set<String> = []
     /// The files selected by command-line options. Each entry has the paths, and the docker compose environment variable that
@@ -33,7 +33,7 @@ final class ComposeInputTracker: @unchecked Sendable {
         return used
     }
 
-    /// Returns the shell's variables, with those that `mesh config export` has written to `directory` as defaults.
+    /// Returns the shell's environment variables. Variables that `mesh config export` has saved in `directory` serve as defaults.
     static func shellVariables(in directory: String, received: ReceivedProject? = nil) throws(FileNote)
         -> [String:
         String]

@@ -113,16 +113,18 @@ package final class ProjectReceiver {
         rmdir(top)
     }
 
-    /// Prepares this process to read the staged files as the sender did, and changes to their directory.
+    /// Changes to the project's directory within the staging directory, and prepares this process to read the staged files as the
+    /// sender did.
     ///
-    /// - Returns: a note for each writable bind mount.
+    /// - Returns: a note to the user for each writable bind mount, which says where its data is.
     package func enterStagingDirectory(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
         newBinds = project.binds.filter { isNewBind($0, among: specs, paths) }
         spared = project.unsent + unsentMounts(of: specs)
-        // Create symbolic links in the staging directory to this host's copies of the unsent paths, so that the command finds them.
+        // The sender omitted some read-only bind mounts and secrets. Link their paths in the staging directory to this host's
+        // existing copies, so that the command finds them.
         for path in project.unsent
         where FileStatus("\(top)/\(path)") != nil && !newBinds.contains(where: path.isWithin(path:)) {
             try Directory.createWithParents(
@@ -187,8 +189,8 @@ package final class ProjectReceiver {
         }
     }
 
-    /// Returns whether a writable bind mount has no data yet. A project that was applied from another directory already has data,
-    /// even if the path is missing here.
+    /// Returns whether a writable bind mount has no data yet. If the project was earlier applied from another directory, the
+    /// mount already has data, even if its path is missing in this directory.
     private func isNewBind(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
         let (path, directory): (String, String) = ("\(top)/\(bind)", "\(top)/\(project.directory)")
         let enclosing: [String] = path.split(separator: "/").map { String(path[..<$0.endIndex]) }
@@ -204,8 +206,8 @@ package final class ProjectReceiver {
             && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
     }
 
-    /// Returns the deployed workloads' read-only bind mounts that the sender didn't send. Such a mount belongs to another profile
-    /// or compose file, or was omitted by a sender of release 0.3.0.
+    /// Returns the read-only bind mounts that deployed workloads use, but that weren't sent this time. Such a mount belongs to
+    /// another profile or compose file, or the sender runs release 0.3.0 and omitted it.
     private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
@@ -265,8 +267,8 @@ package final class ProjectReceiver {
         func path(in line: String) -> String { String(line.drop { $0 != " " }.dropFirst()) }
         let spared: Set<String> = former.filter { line in
             let file: String = path(in: line)
-            // When only edits are installed, preserve files in directories that weren't sent, because the sender may have read
-            // different compose files than the last apply did.
+            // When installing only the sender's edits, don't delete files in directories that weren't sent. The sender may have
+            // read different compose files than the last `mesh apply` did.
             let isOutside: Bool = keepsOwnEdits && kept[FilePath.directory(of: file)] == nil
             return files[file] == nil && (isOutside || unsent.contains(where: file.isWithin(path:)))
         }
@@ -282,7 +284,8 @@ package final class ProjectReceiver {
         for (path, entry) in kept where entry.isDirectory && resolvesInsideProject(path) {
             try Directory.createWithParents("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
-        // Skip files that have left the staging directory, because a file inside a new writable bind mount was moved with that mount.
+        // Skip files that are no longer in the staging directory. A file inside a new writable bind mount has already been moved
+        // together with that mount.
         for path in changed where FileStatus("\(stagingDirectory)/\(path)", followsLink: false) != nil {
             try moveStagedFile(path, to: path)
         }
@@ -302,8 +305,8 @@ package final class ProjectReceiver {
         let foreign: [(path: String, owner: String)] =
             geteuid() == 0 ? [] : owners.filter { $0.path.isWithin(path: bind) }
         guard !foreign.isEmpty else { return try moveStagedFile(bind, to: bind) }
-        // Change the owners under a temporary name next to the destination, because an unprivileged user can rename another
-        // user's directory only within its parent.
+        // Move the directory to a temporary name next to its destination before changing its owners. An unprivileged user can
+        // rename another user's directory only within the same parent directory.
         let draft: String = bind + ".mesh-seed"
         _ = try UserNamespaceCommands.removeTrees(["\(top)/\(draft)"])
         try moveStagedFile(bind, to: draft)

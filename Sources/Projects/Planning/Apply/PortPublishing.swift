@@ -1,8 +1,9 @@
 // Decides how the published ports of an applied workload are opened.
 //
-// Only one program can bind a host's port. So the workload's config normally publishes nothing: its deployment order lists the
-// ports, and each host's gateway opens them. Hosts on earlier releases have no gateway. For them, a domain has a second order for
-// a port relay (`mesh/NAMESPACE-NAME`), which hosts with a gateway ignore.
+// Only one program can bind a given port of a host. So the workload's config normally publishes nothing. Instead, the workload's
+// deployment order lists the ports, and each host's gateway (a sidecar for published ports) opens them. Hosts on earlier releases
+// have no gateway. For those hosts, a domain also deploys a port relay workload (`mesh/NAMESPACE-NAME`), which hosts with a
+// gateway ignore.
 
 import Applications
 import Identity
@@ -20,7 +21,7 @@ struct PortPublishing {
         case direct
     }
 
-    /// The first of the consecutive ports that a port relay uses in its own network, one per published port.
+    /// A port relay listens on consecutive ports inside its own network, one for each published port. This is the first of those ports.
     private static let firstPort: UInt16 = 10_001
     /// The most ports that one workload may publish through the gateway, so that it can't fill the gateway's port list.
     private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
@@ -28,12 +29,13 @@ struct PortPublishing {
     let scope: OrderScope
     let draft: PlanDraft
 
-    /// Returns the workload in the form used in its deployment order, followed by its port relay if it needs one.
+    /// Returns the workloads to deploy: `applied` in the form that its deployment order uses, and then a port relay (a workload
+    /// that opens the published ports) if one is needed.
     ///
     /// - Parameter former: the currently deployed spec.
     func splitOffPortRelay(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
         var workload: AppliedWorkload = applied
-        // Publish a single-instance workload on every host, because clients reach the same instance through any of them.
+        // Publish the ports of a single-instance workload on every host, because clients reach the same instance through any host.
         if !workload.spec.placement.mayHaveSeveralInstances {
             workload.configuration.publish = workload.configuration.publish.map {
                 $0.callee == nil ? $0.withoutOwnHostOption : $0
@@ -56,8 +58,8 @@ struct PortPublishing {
         return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
     }
 
-    /// Chooses how to open the ports. Prefers the gateway, unless that would stop or restart a workload that uses an earlier
-    /// release's method.
+    /// Chooses how to open the published ports. Prefers the host's gateway, unless switching to it would stop or restart a
+    /// workload that publishes its ports as an earlier release did.
     private func publishingMethod(
         of workload: AppliedWorkload, _ lines: [PortPublication], after former: WorkloadSpec?
     ) -> PublishingMethod {

@@ -1,4 +1,5 @@
-// Updates the alert ledger from the domain's problems, and starts a `mesh` process to deliver each alert.
+// Records the domain's problems in the alert ledger (the list of incidents and their pending messages), and starts a `mesh`
+// process to deliver each alert.
 
 import CLinuxShims
 import Glibc
@@ -31,7 +32,7 @@ final class AlertDispatcher {
         alerting.mergeManagerRecord(record, key)
     }
 
-    /// Makes the next call of `publishManagerRecord` publish this host's record.
+    /// Makes the next call of `publishManagerRecord` share this host's alert settings and alert ledger with the other managers.
     func markNeedsPublishing() { alerting.isUnshared = true }
 
     func detectSuspension(at now: MonotonicTime) { alerting.view.noteActivity(at: now) }
@@ -171,7 +172,8 @@ final class AlertDispatcher {
             }
             alerting.channels[id] = channel
         }
-        // Clear the failure if another manager has delivered the alert, or the alert was dropped.
+        // Clear a receiver's delivery failure once no message is pending for it: another manager has delivered the alert, or the
+        // alert was dropped.
         for receiver in alerting.settings.receivers
         where !alerting.status.ledger.incidents.contains(where: { $0.pendingMessageCount(to: receiver) > 0 })
         {

@@ -26,9 +26,9 @@ final class SidecarConfigReloader {
     /// The slots whose sidecars haven't responded yet.
     var slots: Set<Slot> { Set(reloads.keys) }
 
-    /// Sends the config keys that can be changed at runtime to the instance's sidecar, if they differ in `spec`.
+    /// If `spec` changes config keys that can be reloaded at runtime, sends those keys to the instance's sidecar.
     ///
-    /// - Returns: false if the instance must be restarted, because the change requires that or the sidecar can't be reached.
+    /// - Returns: false if the instance must be restarted, because the change needs a restart or the sidecar can't be reached.
     func tryLiveReload(of entry: InstanceSupervisor.SupervisedInstance, to spec: WorkloadSpec) -> Bool {
         guard case .running(let process, _) = entry.phase, var wanted = spec.decodedConfiguration,
             entry.spec.decodedConfiguration?.changedReloadableKeys(in: wanted).isEmpty != true

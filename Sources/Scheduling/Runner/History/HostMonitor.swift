@@ -1,5 +1,5 @@
-// Drives history and alerts. In each reconcile pass it polls for changes that raise no event, and exchanges
-// history pages, manager records and reports with the domain.
+// Keeps the host's event history and its alerts up to date. In each pass of the runner's reconcile loop, the monitor polls for
+// changes that raise no event. It also exchanges history pages, managers' alert records, and reports with the other hosts.
 
 import Identity
 import Placement
@@ -37,7 +37,7 @@ final class HostMonitor {
         troubles.services.recordExit(entry, end, text, at: MonotonicTime.current())
     }
 
-    /// Raises an alert for a job that the run ledger lists as failed.
+    /// Raises an alert for a job that has failed according to the ledger of job runs.
     func reportFailedRun(
         _ end: LauncherExitResult, of entry: InstanceSupervisor.SupervisedInstance, at now: MonotonicTime
     ) {
@@ -149,7 +149,7 @@ final class HostMonitor {
 }
 
 extension Limits {
-    /// The polling interval for disk, memory, backups and certificates. It is five times as long on an idle host of a domain, and
-    /// on a standalone host without alert receivers.
+    /// The polling interval for disk, memory, backups and certificates. The interval is five times as long on an idle host in a
+    /// domain, and on a standalone host that has no alert receivers.
     static let troubleDuration = MonotonicTime.Duration.seconds(2)
 }

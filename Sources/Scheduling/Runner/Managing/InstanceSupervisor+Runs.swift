@@ -118,11 +118,11 @@ extension InstanceSupervisor.SupervisedInstance {
             return now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(failures))
         }
         run.failures += 1
-        // Limited retries use a longer backoff, because many jobs fail until another service is up.
+        // A job with a retry limit uses a longer backoff, because many jobs fail until another service is up.
         return now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(run.failures) + 3)
     }
 
-    /// The state of the run for the domain's run record; nil if there is nothing to record.
+    /// The state to store in the domain's shared record of this job run, or nil if there is nothing to store.
     var runState: JobRunRecord.State? {
         guard !run.followsDomain || lastEnd == .expired, !isExtraInstance, !spec.schedule.isSet else {
             return nil
@@ -131,8 +131,8 @@ extension InstanceSupervisor.SupervisedInstance {
             return spec.job.isDeclared && !spec.runsAtMostOnce && starts > 0 ? .open : nil
         }
         if case .exited(0, _) = lastEnd { return .exited(code: 0) }
-        // Record a final result only for jobs, because a server that crashed or was signalled from outside may start again on
-        // another host.
+        // Record a final result only for jobs. A long-running server that crashed or was signalled from outside may start again
+        // on another host.
         guard spec.job.isDeclared, lastEnd.isProgramResult, spec.restart == .never || !lastEnd.isClean else {
             return nil
         }

@@ -1,4 +1,4 @@
-// The runner carries out its placers' decisions.
+// Starts and stops this host's instances, as decided by the runner's placers (schedulers).
 
 import Glibc
 import Identity
@@ -111,10 +111,10 @@ extension Runner {
         supervisor.begun[process] = MonotonicTime.current()
     }
 
-    /// Confirms that a program has stayed up. The program itself is checked, because on a busy host a launcher outlives its
-    /// program by seconds.
+    /// Checks whether a program has stayed up since its start. The check looks at the program and not only at its launcher,
+    /// because on a busy host a launcher outlives its program by seconds.
     ///
-    /// - Returns: true once, when the start is confirmed.
+    /// - Returns: true from the one call that confirms the start, and false otherwise.
     private func confirmProgramStart(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
@@ -173,7 +173,7 @@ extension Runner {
         history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
         performSupervisorActions(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
         trackSchedule(of: spec)
-        // `mesh restart` runs a scheduled workload immediately.
+        // A changed restart counter means that `mesh restart` was run. For a scheduled workload, that starts a run immediately.
         if spec.schedule.isSet, entry?.matchesRestartCounter(turn) == false {
             performSupervisorActions(supervisor.restart(slot, at: now))
         }
@@ -194,7 +194,8 @@ extension Runner {
             else { continue }
             var placement = entry.placement
             placement.version = version
-            // Reload before storing the spec, so that the next runner repeats the reload if this one is killed in between.
+            // Reload the sidecar before storing the spec. If this runner is killed between the two steps, the next runner then
+            // repeats the reload.
             let follows = reloads.tryLiveReload(of: entry, to: spec)
             do throws(RunnerFailure) {
                 try saveInstanceFiles(spec, number: entry.slot.number, placement: placement)
@@ -232,7 +233,8 @@ extension Runner {
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         stopInstance(entry, keepsRecord: isStop, at: now)
-        // When the last regular instance stops, also stop old versions that are being replaced, and overlapping scheduled runs.
+        // When the workload's last regular instance stops, also stop its extra instances: old versions that are being replaced,
+        // and overlapping scheduled runs.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtraInstance) else { return }
         for entry in entries { stopInstance(entry, keepsRecord: false, at: now) }

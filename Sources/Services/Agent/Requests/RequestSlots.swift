@@ -11,7 +11,7 @@ import Inspection
 
 package struct RequestSlots {
     enum Kind: CaseIterable {
-        /// Copies, moves, backups, certificates, upgrades, and queries with a single response.
+        /// Requests for volume copies and moves, backups, certificates and upgrades, and queries that have a single response.
         case work
         /// `mesh exec` and `mesh run`.
         case program

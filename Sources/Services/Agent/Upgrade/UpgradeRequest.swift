@@ -27,7 +27,7 @@ package struct UpgradeRequest: Equatable {
     package var waitSeconds: Int
     package var readySeconds: Int
     package var files: [ReleaseFile] = []
-    /// Whether sidecars that lead a strongly consistent state are replaced too.
+    /// Whether the upgrade also replaces sidecars that are the leader of a strongly consistent state store.
     package var takesLeaders = false
     package var skip = 0
 

@@ -55,7 +55,8 @@ package struct SiteCredentialRecord: Equatable {
         return .array([.texts(texts), .array(numbers.map { .unsigned($0) })])
     }
 
-    /// Decodes a record. Ignores extra entries in both lists, because later versions may append to them.
+    /// Decodes a record from a list of strings and a list of numbers. Extra entries in either list are ignored, because later
+    /// versions may append entries.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
         let texts = fields.parsableElements(0, as: \.asText)

@@ -52,7 +52,8 @@ final class SiteBackgroundJob {
 
 struct SiteExchangeScheduler {
     private struct Peer {
-        /// Identifies the current run of the host's runner, so that restarts are detected. Nil while the host is unreachable.
+        /// Identifies the current runner process on that host, so that a restart of the runner is detected. Nil while the host is
+        /// unreachable.
         var begun: UInt64?
         var job: SiteBackgroundJob?
         /// The start time of the last successful exchange, or nil if there was none.
@@ -83,7 +84,8 @@ struct SiteExchangeScheduler {
         }
     }
 
-    /// Returns whether every host has exchanged records since `time`, ignoring hosts that are unreachable, failing or too slow.
+    /// Returns whether this host has exchanged site records with every other host since `time`. Hosts that are unreachable,
+    /// failing or too slow are ignored.
     func haveExchanged(since time: Int? = nil, at now: Int) -> Bool {
         peers.values.allSatisfy { peer in
             peer.begun == nil || peer.failures > 0 || peer.exchangedAt.map { $0 >= time ?? dueSince } == true
@@ -133,7 +135,8 @@ struct SiteExchangeScheduler {
 
     mutating func startDueExchanges(_ paths: MeshPaths, at now: Int) {
         for (host, peer) in peers where peer.begun != nil && peer.job == nil && now >= peer.retriesAt {
-            // Poll a host with a problem every minute instead of hourly, so that a fixed problem isn't reported for long.
+            // Poll a host that reports a problem every minute instead of hourly, so that the problem disappears from the status
+            // soon after it is fixed.
             let duration = peer.status.problem.isEmpty ? 3_600_000 : 60_000
             let running = peers.values.count {
                 $0.job.map { now - $0.begin < SiteExchangeScheduler.timeoutMilliseconds } == true

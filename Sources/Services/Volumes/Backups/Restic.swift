@@ -37,8 +37,8 @@ final class Restic {
         command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
         if let host = settings.host {
             command.repository = HostedRepository.directory(of: volume, keyID: key.id, paths)
-            // Use the local directory if the backup host is unknown, because a host that has left its domain still has the
-            // backups that it stored.
+            // If the backup host isn't among the domain's hosts, use the local repository directory if it exists. A host that has
+            // left its domain still has the backups that it stored.
             func isBackupHostKnown() throws -> Bool {
                 try DomainHosts.connectIfSynced(paths)?.allHosts().contains { $0.hostStatus.host == host }
                     ?? false
@@ -94,7 +94,8 @@ final class Restic {
     /// another host is using the repository.
     func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
         let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
-        // Delete nothing if a volume is now on hold. A held volume has no lineage (version history) to compare the backups with.
+        // Delete no backups if a volume is now on hold, which blocks its service's start. Such a volume has no lineage (version
+        // history) to compare the backups with.
         guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
         let expired: [String] = try backups().expiredBackups(
             of: volumes, lineages, keeping: Int(clamping: count)

@@ -22,7 +22,8 @@ import Workloads
 package struct BindEdits {
     private let bind: RelocatedBindMount
     private let paths: MeshPaths
-    /// The baseline listing of the directory, or nil if there is nothing to compare or the directory is too large.
+    /// The earlier listing of the directory's files, against which edits are detected. Nil if there is nothing to compare or the
+    /// directory is too large.
     private var listing: FileListing?
     private var current: [String: FileState] = [:]
     private var isCheckout: Bool = false
@@ -74,7 +75,8 @@ package struct BindEdits {
         return result
     }
 
-    /// Delivers all edits, or none if any is blocked.
+    /// Sends all edits to the volume's home host. Throws and sends none if an edit is blocked by a conflict, a database file or
+    /// an open file.
     package func deliver() throws {
         guard let listing, case var edits = FileEdits(from: listing, to: current), !edits.edits.isEmpty else {
             return
@@ -121,7 +123,8 @@ package struct BindEdits {
 
     // MARK: Comparing and sending edits
 
-    /// Compares the unedited files with the home host's, and adds the reverted files and the `chosen` files to `edits`.
+    /// Compares the files that the user hasn't edited with the same files on the volume's home host. Adds to `edits` the `chosen`
+    /// files, and the files that have reverted there to a version from before their delivery.
     ///
     /// - Returns: the reverted files, and the other files that differ. Outdated database files are in neither list.
     private func compareUneditedFiles(addingTo edits: inout FileEdits, chosen: [String]) throws -> (
@@ -151,8 +154,8 @@ package struct BindEdits {
         try throwIfBlocked(try send(edits))
     }
 
-    /// Sends the edits to the home host as a dry run. If the directory has no listing yet, drops the edits that the home host
-    /// already has.
+    /// Sends the edits to the volume's home host as a dry run. If the directory has no baseline listing yet, also removes from
+    /// `edits` the changes that the home host already has.
     private func reviewOnHomeHost(_ edits: inout FileEdits) throws -> EditReview {
         guard !edits.edits.isEmpty else { return EditReview() }
         var review: EditReview = try send(edits)

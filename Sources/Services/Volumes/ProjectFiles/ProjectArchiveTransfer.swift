@@ -2,9 +2,12 @@
 //
 // Theory of operation
 //
-//   Access to an archive follows access to its orders. A mounted directory's archive goes to hosts that may run or operate
-//   one of its workloads, and the applied files go to hosts that may operate all their workloads. `mesh apply` pushes new
-//   archives, and an agent fetches any that it missed. Signed orders refer to archives by digest, so no host can forge them.
+// A host may read an archive if it has access to the deployment orders that use the archive. The archive of a mounted directory
+// goes to hosts that may run or operate one of the workloads that mount it. The archive of the files given to `mesh apply` goes
+// to hosts that may operate all the workloads in those files.
+//
+// `mesh apply` pushes new archives, and a host's agent fetches any that it missed. Signed deployment orders refer to archives by
+// digest, so no host can forge an archive.
 
 import AgentLogic
 import HostClient
@@ -46,7 +49,7 @@ package struct ProjectArchiveTransfer {
 
     /// Returns the archive if this host has it and `peer` may read it.
     ///
-    /// - Parameter workloads: for a directory's archive, the workloads that mount it.
+    /// - Parameter workloads: the workloads that mount the archived directory. Used only if the archive holds a mounted directory.
     private func archiveIfPermitted(
         digest: String, for peer: HostPeer, mountedBy workloads: @autoclosure () -> [String]
     ) -> [UInt8]? {

@@ -19,7 +19,8 @@ extension StateReplica {
         }
     }
 
-    /// Moves the leading mutations that set plain strings into this turn's delta early; see `ReplicatedStore.stagePlainStrings`.
+    /// Moves the string assignments at the start of the keyspace's mutations into the delta that this event loop iteration will
+    /// commit. See `ReplicatedStore.stagePlainStrings`.
     private static func stageStringMutations(
         from keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now
     ) {
@@ -45,8 +46,8 @@ extension StateReplica {
     /// Returns whether to read from the client. The method is `mutating` only to avoid copying the whole replica for the call.
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
-    /// Whether all replies, including future ones, wait for a disk sync in progress. New requests can then be read in one batch
-    /// after the sync, because their replies couldn't be sent any sooner.
+    /// Whether all replies, including future ones, must wait for a disk sync that is in progress. If so, new requests can be read
+    /// in one batch after the sync, because their replies couldn't be sent any sooner.
     package var repliesAwaitDiskSync: Bool {
         mutating get {
             guard settings.fsync == .always, isServing, mergeKeeping == .kept, server.writeRefusal == nil,
@@ -56,7 +57,7 @@ extension StateReplica {
         }
     }
 
-    /// Whether the outcome of a disk job must be handled immediately, rather than in the next turn.
+    /// Whether the outcome of a disk job must be handled immediately, rather than in the next event loop iteration.
     package var needsDiskOutcomesNow: Bool {
         mutating get { !isServing || log.needsOutcomesNow }
     }
@@ -74,7 +75,7 @@ extension StateReplica {
 /// A replica's statistics for INFO and WAIT. They are copied each turn, because a command runs inside the server and can't access
 /// the replica.
 final class ReplicaStatistics {
-    /// The highest counter that the store has seen from each known replica.
+    /// For each known replica, the counter of the latest change that the store has seen from it.
     var seen: [UInt64] = []
     var names: [ReplicaID] = []
     var peers = 0
@@ -90,14 +91,15 @@ final class ReplicaStatistics {
     var refusals: UInt64 = 0
     /// The peers that reject this replica's changes.
     var refusedBy: [String] = []
-    /// Each replica's lifecycle status and seen counters, and the connected replicas, as of the last gossip round.
+    /// As of the last gossip round: each replica's lifecycle status (`standings`), the change counters that each replica has seen
+    /// (`contexts`), and the connected replicas (`connected`).
     var standings: [ReplicaLifecycle] = []
     var contexts: [[UInt64]] = []
     var connected: [ReplicaID] = []
     /// Whether a client has requested a snapshot (BGSAVE) during this turn.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
-    /// The hashes of the replicas that a client has removed with CRDT.FORGET during this turn.
+    /// The hashes of the replicas that a client has removed with CRDT.FORGET during this event loop iteration.
     var leaving: [UInt64] = []
 }
 

@@ -37,10 +37,11 @@ extension ReplicatedStore {
         }
     }
 
-    /// Moves the leading plain-string mutations into the next `commit`, while the command's data is still in the processor's
-    /// cache. The replica's version vector doesn't include them until that commit.
+    /// Moves the string assignments (`setString`) at the start of `mutations` into the next `commit`. Doing so now is faster,
+    /// because the command's data is still in the processor's cache. The replica's version vector doesn't include the assignments
+    /// until that commit.
     ///
-    /// - Parameter positions: guesses at the first keys' indices. Each correct guess saves a lookup.
+    /// - Parameter positions: for the first mutations, a guess at each key's index in `entries`. A correct guess saves a lookup.
     mutating func stagePlainStrings(
         _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
@@ -97,8 +98,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Deletes locally expired keys whose deletion another replica should have sent by now. Returns the delta, or nil if no key
-    /// was deleted.
+    /// Deletes keys that have expired on this replica, if another replica should have sent their deletion by now. Returns the
+    /// delta, or nil if no key was deleted.
     package mutating func deleteOverdueExpiredKeys(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
         var draft = makeDeltaDraft(at: now)
@@ -160,8 +161,8 @@ extension ReplicatedStore {
         let from: UInt64
         let time: HybridTimestamp
         let now: Now
-        /// The draft's leading operations, encoded immediately. They set plain strings, and refer to no replica. String
-        /// operations that follow any other operation go into `operations` instead.
+        /// The string assignments at the start of the draft, which are encoded immediately. They refer to no replica. Once the
+        /// draft has another kind of operation, later string assignments go into `operations` instead.
         var strings = CompactWriter()
         var stringCount = 0
         var operations: [CRDTOperation] = []
@@ -333,7 +334,8 @@ extension ReplicatedStore {
         if let expected { correctKeyspaceIfDifferent(expected) }
     }
 
-    // A key's contents are read in separate functions, because holding a reference to them during a change would force a copy.
+    // The functions that read a key's contents are separate from those that change them. Holding a reference to the contents
+    // during a change would force a copy.
 
     /// Returns the action for a mutation that writes or increments, or nil for other mutations. For an increment, `expected`
     /// holds the value that the keyspace now has.
@@ -374,7 +376,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns an increment that continues this replica's sum on the visible value, or begins a new sum.
+    /// Returns an increment by `amount`. The increment extends this replica's running sum of increments to the cell's visible
+    /// value, or begins a new sum if there is none.
     private func makeIncrement<Value>(_ cell: CRDTCell<Value>?, _ amount: UInt64) -> SumIncrement {
         let shown = cell?.winningRegister(replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.globalDot(shown)
@@ -469,6 +472,6 @@ extension ReplicatedStore {
 }
 
 extension [ObservedIncrementSum] {
-    /// The sums sorted by their first change. Sorting is needed because the sums come from dictionaries, which have no stable order.
+    /// The sums of increments, sorted by the change that began each sum. The sums come from dictionaries, which have no stable order.
     var sortedByStart: [ObservedIncrementSum] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

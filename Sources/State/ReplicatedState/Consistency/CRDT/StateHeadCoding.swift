@@ -22,7 +22,8 @@ extension ReplicatedStore {
         }
         for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
-                // Each replica's context (the counters it has seen) is encoded as its lag behind this store, which is usually zero.
+                // A replica's causal context holds the highest counter that it has seen from each other replica. Encode each
+                // counter as its lag behind this store's counter, which is usually zero.
                 let context = index == 0 ? seen : contexts[index]
                 out.writeVarint(counter - min(counter, other < context.count ? context[other] : 0))
             }
@@ -47,8 +48,8 @@ extension ReplicaLifecycle {
         case .left: out.writeByte(Code.left.rawValue)
         case .sealed(let by, let counter, let time):
             out.writeByte(Code.sealed.rawValue)
-            // Decoders reject a counter of zero, which a reopened seal may have. Zero is encoded as `seen + 1`, which is
-            // unambiguous because no seal's counter exceeds `seen`.
+            // `counter` is the sealed replica's agreed last change, and may be zero if the seal was reopened. Decoders reject
+            // zero, so zero is encoded as `seen + 1`. That is unambiguous, because no seal's counter exceeds `seen`.
             let end: UInt64 = counter == 0 ? seen + 1 : counter
             for number in [UInt64(by.replica), by.counter, end, time.raw] { out.writeVarint(number) }
         case .retired(let time):

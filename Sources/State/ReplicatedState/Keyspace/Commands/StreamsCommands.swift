@@ -182,7 +182,8 @@ extension Keyspace {
         if trimming.isApproximate {
             let limit = trimming.limit ?? 100 * streamNodeEntries
             if limit > 0 { excess = min(excess, limit) }
-            // Round down to whole nodes, unless all entries are removed, including a partly filled last node.
+            // Round the number of removed entries down to whole nodes of `streamNodeEntries` entries. Don't round if all entries
+            // are removed, so that a partly filled last node is removed too.
             if excess < object.count {
                 let gone = Int(object.removed.magnitude % UInt64(streamNodeEntries))
                 excess = max(excess - (gone + excess) % streamNodeEntries, 0)
@@ -225,7 +226,8 @@ extension Keyspace {
         }
     }
 
-    /// Adds to the stream's count of removed entries. Does nothing if a replica runs release 0.1.0, which would lose the count.
+    /// Adds `count` to the stream's count of removed entries. Does nothing if another replica runs release 0.1.0, because that
+    /// replica would lose the count.
     private mutating func recordStreamRemovals(
         _ count: Int, of key: ByteString, _ object: StreamObject, deleted: EntryID = .least
     ) {

@@ -61,7 +61,8 @@ extension StateServer {
         guard client === current else {
             return client.clientListLine(now: now, unreadBytes: client.parser.pendingBytes)
         }
-        // Count the current request as unread too, because it is reported as still being in the query buffer.
+        // Add the size of the current request to the unread bytes, because the reply reports this request as still being in the
+        // query buffer.
         var request = RESPWriter()
         request.writeArrayHeader(keyspace.arguments.count)
         for word in keyspace.arguments { request.writeBulk(word) }

@@ -29,7 +29,8 @@ extension StateServer {
         guard let blocked = client.blocked else { return }
         removeFromWaitQueues(client)
         if case .ask = blocked.wait.purpose {
-            // Drop the forwarded request, because it was answered without the leader, for example by a timeout.
+            // Drop the request that was forwarded to the Raft leader. The client has been answered without the leader, for
+            // example after a timeout.
             if !client.postponed.isEmpty { client.postponed.removeFirst() }
             client.waitDeadline = nil
         }
@@ -59,8 +60,8 @@ extension StateServer {
         unblock(client)
     }
 
-    /// Serves blocked clients, the longest waiting first. Keys that one of them makes ready (BLMOVE) are served in the next
-    /// round.
+    /// Serves blocked clients, starting with the client that has waited longest. Serving a client (BLMOVE) can add data to other
+    /// keys. The clients that wait for those keys are served in the next round.
     mutating func serveBlockedClients() {
         let origin = current
         while !keyspace.ready.isEmpty {
