@@ -3,7 +3,7 @@
 // An order has one of three encodings:
 //
 //   [ [body, signature], certificate ]         for the whole domain; both parts are byte strings
-//   [ [body, signature], certificate, seal ]   the body is redacted, and `seal` is the whole order encrypted (`OrderEncryptionLayer`)
+//   [ [body, signature], certificate, seal ]   a redacted body, with the whole order encrypted in `seal` (`OrderEncryptionLayer`)
 //   [ time, subject, options… ]                unsigned, and only for the host where the order was issued
 //
 // The certificate is of the kind `placement`, is signed by a root, and names the workloads that its key may deploy. The domain's

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-// A move copies the data while the service runs, stops the service, and sends the remaining changes. The target host then turns
-// its copy into the volumes. Only then does a deployment order name the new home host. If an earlier step fails, the service
-// resumes on its old host. If the target is already the home host, the move only puts the data of the group's bind mounts back at
-// the original paths.
+//   A move copies the data while the service runs, stops the service, and sends the remaining changes. The target host then turns
+//   its copy into the volumes. Only then does a deployment order name the new home host. If an earlier step fails, the service
+//   resumes on its old host. If the target is already the home host, the move only puts the data of the group's bind mounts back
+//   at the original paths.
 
 import Identity
 import Placement

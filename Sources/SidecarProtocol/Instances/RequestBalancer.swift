@@ -2,13 +2,14 @@
 //
 // Theory of operation
 //
-// 1. Drop the excluded instances.
-// 2. Pick a version by weight.
-// 3. If an instance is due for a trial request, choose that instance.
-// 4. Otherwise use round robin among the nearest instances that are neither busy nor slow.
+//   1. Drop the excluded instances.
+//   2. Pick a version by weight.
+//   3. If an instance is due for a trial request, choose that instance.
+//   4. Otherwise use round robin among the nearest instances that are neither busy nor slow.
 //
-// Steps 1 to 3 are the same as in `InstanceSelector`. That type then compares average latencies, which doesn't suit requests. A
-// request's duration depends more on the request than on the instance, so one slow request would starve an instance for minutes.
+//   Steps 1 to 3 are the same as in `InstanceSelector`. That type then compares average latencies, which doesn't suit requests. A
+//   request's duration depends more on the request than on the instance, so one slow request would starve an instance for
+//   minutes.
 
 import Identity
 import Primitives

@@ -38,18 +38,18 @@ package struct PreAuthorizationPayload {
 ///
 /// Theory of operation
 ///
-/// The window is the bytes that the peer may still send, plus the received bytes that the workload hasn't consumed. Credit is
-/// returned once half a window has been consumed, so that a steady reader never stalls its peer. If a reader consumes a whole
-/// window within two round trips, the window is the bottleneck, and is doubled. A path with a long round trip thus reaches full
-/// speed, as in TCP slow start, and a slow reader's window never grows.
+///   The window is the bytes that the peer may still send, plus the received bytes that the workload hasn't consumed. Credit is
+///   returned once half a window has been consumed, so that a steady reader never stalls its peer. If a reader consumes a whole
+///   window within two round trips, the window is the bottleneck, and is doubled. A path with a long round trip thus reaches full
+///   speed, as in TCP slow start, and a slow reader's window never grows.
 ///
-/// The shortest measured round trip is used. A round trip measured under load includes time in queues that the window itself
-/// fills. Growing the window to match would lengthen those queues, and delay requests that run beside a bulk stream.
+///   The shortest measured round trip is used. A round trip measured under load includes time in queues that the window itself
+///   fills. Growing the window to match would lengthen those queues, and delay requests that run beside a bulk stream.
 ///
-/// On a short path, scheduling delay exceeds network delay, and with a small window the processes take turns being idle. So the
-/// window of a session's only active stream may grow enough to cover the scheduling delay. Such a stream also gets four round
-/// trips per window, because a lost packet delays all later bytes by a round trip. While other streams are active, a window is
-/// capped at the size that the round trip can require. A window above the cap shrinks by returning less credit.
+///   On a short path, scheduling delay exceeds network delay, and with a small window the processes take turns being idle. So the
+///   window of a session's only active stream may grow enough to cover the scheduling delay. Such a stream also gets four round
+///   trips per window, because a lost packet delays all later bytes by a round trip. While other streams are active, a window is
+///   capped at the size that the round trip can require. A window above the cap shrinks by returning less credit.
 struct ReceiveWindow {
     private static let schedulingDelay = MonotonicTime.Duration.milliseconds(2)
 

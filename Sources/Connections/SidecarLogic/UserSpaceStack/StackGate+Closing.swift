@@ -2,15 +2,17 @@
 //
 // Theory of operation
 //
-// libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate (the packet filter
-// between the workload and libslirp) corrects that:
+//   libslirp drops its buffers when a connection closes, and turns most socket errors into a FIN. The gate (the packet filter
+//   between the workload and libslirp) corrects that:
 //
-// - The workload's FIN is withheld until libslirp has written all earlier data.
-// - The workload's reset is withheld until the remote side has received all earlier data.
-// - libslirp's FIN passes only if the remote side really sent a FIN, after the data that the workload was given.
-// - If the socket has failed, the I/O layer hides the error, so that libslirp reads the remaining data. The gate then resets both ends.
+//   - The workload's FIN is withheld until libslirp has written all earlier data.
+//   - The workload's reset is withheld until the remote side has received all earlier data.
+//   - libslirp's FIN passes only if the remote side really sent a FIN, after the data that the workload was given.
+//   - If the socket has failed, the I/O layer hides the error, so that libslirp reads the remaining data. The gate then resets
+//     both ends.
 //
-// Each wait depends on the socket's queues. The I/O layer passes them to `advanceConnectionShutdown` after every event loop iteration.
+//   Each wait depends on the socket's queues. The I/O layer passes them to `advanceConnectionShutdown` after every event loop
+//   iteration.
 
 import Identity
 import Primitives

@@ -3,13 +3,13 @@
 //
 // Theory of operation
 //
-// An encrypted message (a seal) has this layout, with one inner entry per reader:
+//   An encrypted message (a seal) has this layout, with one inner entry per reader:
 //
-//   [ sender's X25519 key, seal number, [ reader's key hash + content key encrypted for that reader ], encrypted content ]
+//     [ sender's X25519 key, seal number, [ reader's key hash + content key encrypted for that reader ], encrypted content ]
 //
-// A reader derives its X25519 key from one of its signing keys, and publishes the X25519 key in a record signed with that signing
-// key. Each seal has its own content key. A sender performs one key agreement per reader, and uses the seal number as the nonce,
-// so further seals need no X25519 operation. A seal doesn't identify its author.
+//   A reader derives its X25519 key from one of its signing keys, and publishes the X25519 key in a record signed with that
+//   signing key. Each seal has its own content key. A sender performs one key agreement per reader, and uses the seal number as
+//   the nonce, so further seals need no X25519 operation. A seal doesn't identify its author.
 
 import Identity
 import Primitives

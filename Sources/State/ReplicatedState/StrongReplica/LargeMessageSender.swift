@@ -2,15 +2,15 @@
 //
 // Theory of operation
 //
-// A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
-// don't fit in a single piece therefore go through a separate queue, the lane. Only a window of the lane's bytes may be in flight
-// without an acknowledgement. All other messages overtake the lane. The window adapts to how long recent pieces took, so that a
-// heartbeat waits about a fifth of a second even on a slow link. Messages that must stay in order also use the lane while the
-// lane isn't empty.
+//   A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
+//   don't fit in a single piece therefore go through a separate queue, the lane. Only a window of the lane's bytes may be in
+//   flight without an acknowledgement. All other messages overtake the lane. The window adapts to how long recent pieces took, so
+//   that a heartbeat waits about a fifth of a second even on a slow link. Messages that must stay in order also use the lane
+//   while the lane isn't empty.
 //
-// Each piece carries its offset in the lane. Two sessions may lead to one replica, and if a session breaks, its pieces are lost
-// silently. The receiver then drops the incomplete message. Raft retries unanswered messages, and so sends the message again. A
-// message is never assembled across a gap.
+//   Each piece carries its offset in the lane. Two sessions may lead to one replica, and if a session breaks, its pieces are lost
+//   silently. The receiver then drops the incomplete message. Raft retries unanswered messages, and so sends the message again. A
+//   message is never assembled across a gap.
 
 import Primitives
 

@@ -2,12 +2,12 @@
 //
 // Theory of operation
 //
-// A peer that is merely slow looks like one that has lost deltas. If all other replicas answered each of its digests with all the
-// missing deltas, the peer would fall further behind. So with many peers, only three replicas at a time relay deltas to that
-// peer, and the pauses between repairs grow.
+//   A peer that is merely slow looks like one that has lost deltas. If all other replicas answered each of its digests with all
+//   the missing deltas, the peer would fall further behind. So with many peers, only three replicas at a time relay deltas to
+//   that peer, and the pauses between repairs grow.
 //
-// A digest lists every replica, so only some peers get a digest each second. A quiet peer is one whose liveness is checked by
-// other means. Such a peer gets a digest when its state differs from this replica's, and otherwise rarely.
+//   A digest lists every replica, so only some peers get a digest each second. A quiet peer is one whose liveness is checked by
+//   other means. Such a peer gets a digest when its state differs from this replica's, and otherwise rarely.
 
 import Primitives
 

@@ -2,18 +2,18 @@
 //
 // Theory of operation
 //
-// An entry is due (still to be delivered) if it comes after the group's start position and has no record of a delivery. With a
-// single writer (`strong`), a delivery simply advances the start position. Under `eventual` consistency, another replica's entry
-// may arrive with a lower ID than entries that were delivered long ago. So the start position stays fixed, and each entry gets
-// its own records: `delivery` while the entry is pending, and `done` from its acknowledgement until its deletion. The resulting
-// rules are:
+//   An entry is due (still to be delivered) if it comes after the group's start position and has no record of a delivery. With a
+//   single writer (`strong`), a delivery simply advances the start position. Under `eventual` consistency, another replica's
+//   entry may arrive with a lower ID than entries that were delivered long ago. So the start position stays fixed, and each entry
+//   gets its own records: `delivery` while the entry is pending, and `done` from its acknowledgement until its deletion. The
+//   resulting rules are:
 //
-// - An entry that arrives late has no record, and so is due.
-// - `done` overrides a `delivery` that another replica wrote concurrently, so acknowledgements accumulate.
-// - If two XGROUP CREATE or SETID commands leave two start positions, the lower applies. A group without a start position doesn't
-//   exist, even if other records remain.
-// - Records carry the entry's fingerprint (content hash). If a merge replaces an acknowledged entry with another of the same ID,
-//   the new entry is due.
+//   - An entry that arrives late has no record, and so is due.
+//   - `done` overrides a `delivery` that another replica wrote concurrently, so acknowledgements accumulate.
+//   - If two XGROUP CREATE or SETID commands leave two start positions, the lower applies. A group without a start position
+//     doesn't exist, even if other records remain.
+//   - Records carry the entry's fingerprint (content hash). If a merge replaces an acknowledged entry with another of the same
+//     ID, the new entry is due.
 
 /// A stream's consumer group. Its records are changed only through `StreamObject.apply`.
 final class StreamGroup {
