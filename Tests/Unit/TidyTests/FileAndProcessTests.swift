@@ -18,11 +18,11 @@ struct FileAndProcessTests {
     }
 
     /// A draft is recognized by its name. Rotating a log, or setting a directory aside, replaces nothing.
-    @Test("drafts are put in place by FileBytes.replace or Durable.rename")
+    @Test("drafts are put in place by FileBytes.replace or DurableFileOperations.rename")
     func replacements() {
         expectNone(
-            #"(?<!Durable\.)\brename(at)?\((AT_FDCWD, )?[^,]*(draft|fresh|new|temporary|tmp)"#,
-            use: "FileBytes.replace or Durable.rename",
+            #"(?<!DurableFileOperations\.)\brename(at)?\((AT_FDCWD, )?[^,]*(draft|fresh|new|temporary|tmp)"#,
+            use: "FileBytes.replace or DurableFileOperations.rename",
             except: [
                 "LaunchAsUser": "a directory below /run, which no disk holds",
                 "TrustDomainStorage": "a directory of keys, whose sync must not be passed over",
@@ -36,7 +36,7 @@ struct FileAndProcessTests {
     @Test("trees are removed by removeTree")
     func removals() {
         expectNone(
-            #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceRun.removeTrees",
+            #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceCommands.removeTrees",
             except: [
                 "UserNamespaceCommands": "files of subordinate ids",
                 "SnapshotUnpacking": "a step of a script that runs with those ids",

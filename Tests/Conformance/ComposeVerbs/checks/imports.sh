@@ -34,7 +34,7 @@ real docker rm -f halves-two-1
 (cd one && mesh apply --from-docker)
 cd two
 refused "would start empty" dc up -d
-says "is copied" mesh apply --from-docker
+says ": copied from" mesh apply --from-docker
 for name in one two; do same $name docker exec halves-$name-1 cat /data/row; done
 says "already imported" mesh apply --from-docker
 mesh prune-docker
