@@ -29,7 +29,8 @@ struct ContainerHook {
 
     private func sendRequest(toSidecarIn directory: String) -> String? {
         guard
-            let socket = Socket.connected(to: directory + "/" + MeshPaths.adminSocketName, isBlocking: false)
+            let socket = Socket.makeConnected(
+                to: directory + "/" + MeshPaths.adminSocketName, isBlocking: false)
         else {
             return "\(failure): the sidecar is not running"
         }

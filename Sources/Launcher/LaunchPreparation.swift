@@ -211,7 +211,7 @@ struct LaunchPreparation {
     private func prepareImages(
         _ configuration: WorkloadConfiguration, _ instance: InstanceID, _ paths: MeshPaths
     ) throws(LaunchFailure) -> [ImagePreparation.PreparedImage] {
-        let own = configuration.primaryProgram.map(configuration.withOnlyProgram) ?? configuration
+        let own = configuration.primaryProgram.map(configuration.singleProgramConfiguration) ?? configuration
         guard !own.image.name.isEmpty else { return [] }
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
@@ -222,7 +222,7 @@ struct LaunchPreparation {
             arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)
         var prepared = [first]
         for program in LaunchPreparation.programsWithOwnImage(configuration) {
-            preparation.configuration = configuration.withOnlyProgram(program)
+            preparation.configuration = configuration.singleProgramConfiguration(for: program)
             preparation.part = (program.name, first.image.changes)
             prepared.append(try preparation.prepare(program.command.map { SystemText($0) }))
         }

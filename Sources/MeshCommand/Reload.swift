@@ -52,7 +52,7 @@ struct Reload: Command {
                 let changed = answer.json?["changed"].list.compactMap(\.text) ?? []
                 outcomes.addSuccess(
                     instance,
-                    changed.isEmpty ? "nothing changed" : .updatedInPlace(changed),
+                    changed.isEmpty ? "nothing changed" : .updatedWithoutRestart(keys: changed),
                     ["changed": .list(changed.map(JSON.text))])
             case .success(let answer):
                 let reason = answer.text.isEmpty ? "status \(answer.status)" : answer.text

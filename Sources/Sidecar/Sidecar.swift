@@ -21,9 +21,9 @@ package enum Sidecar {
         if arguments.first == UserSpaceStackProcess.subcommand {
             exit(UserSpaceStackProcess.run(Array(arguments.dropFirst())))
         }
-        if arguments.first == ScriptProcessInterface.subcommand { exit(ScriptProcess.run()) }
-        if arguments.first == StateProcessInterface.subcommand { exit(StateProcess.run()) }
-        if arguments.first == HTTPProcessInterface.subcommand { HTTPProcess.run() }
+        if arguments.first == ScriptProcessConstants.subcommand { exit(ScriptProcess.run()) }
+        if arguments.first == StateProcessConstants.subcommand { exit(StateProcess.run()) }
+        if arguments.first == HTTPProcessConstants.subcommand { HTTPProcess.run() }
         sendProtocolLevel()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
@@ -93,7 +93,7 @@ package enum Sidecar {
 
     /// Sends the sidecar's protocol level to the launcher. A launcher from the first release ignores it.
     private static func sendProtocolLevel() {
-        let message = SidecarMessage.speaks(LaunchProtocolLevel.own).encoded()
+        let message = SidecarMessage.speaks(LaunchProtocolVersion.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
     }
 

@@ -29,12 +29,12 @@ extension CBOR {
 extension CBORFields {
     /// Returns the elements of an array field that `parse` accepts, skipping the rest. Empty if the field is missing or has
     /// another type.
-    package func parsableElements<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [T] {
+    package func arrayElementsSkippingInvalid<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [T] {
         self[key]?.asArray?.compactMap(parse) ?? []
     }
 
     /// Returns the entries of a map field that `parse` accepts, skipping the rest. Empty if the field is missing or has another type.
-    package func parsableMapEntries<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
+    package func mapEntriesSkippingInvalid<T>(_ key: UInt64, as parse: (CBOR) -> T?) -> [String: T] {
         self[key]?.asMembers?.compactMapValues(parse) ?? [:]
     }
 }
@@ -43,7 +43,9 @@ extension CBORFields {
 
 extension CBOR {
     /// Encodes a signed 32-bit integer as the unsigned integer with the same bit pattern.
-    package static func bitPattern(_ value: Int32) -> CBOR { .unsigned(UInt64(UInt32(bitPattern: value))) }
+    package static func unsignedBitPattern(of value: Int32) -> CBOR {
+        .unsigned(UInt64(UInt32(bitPattern: value)))
+    }
 
     package static func texts(_ texts: [String]) -> CBOR { .array(texts.map { .text($0) }) }
     package static func byteStrings(_ strings: [[UInt8]]) -> CBOR { .array(strings.map { .bytes($0) }) }

@@ -126,7 +126,7 @@ extension CBORFields {
         try unwrapRequired(T(exactly: unsigned(key, name)), name)
     }
 
-    /// Reads a signed integer that was encoded with `CBOR.bitPattern`.
+    /// Reads a signed integer that was encoded with `CBOR.unsignedBitPattern`.
     package func int32FromBitPattern(_ key: UInt64, _ name: String? = nil) throws(CBORError) -> Int32 {
         Int32(bitPattern: try integer(key, name))
     }

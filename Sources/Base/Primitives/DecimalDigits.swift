@@ -6,7 +6,7 @@ extension UInt64 {
     ///
     /// - Returns: the position after the last digit.
     @inline(__always)
-    package func writeDigits(
+    package func writeDecimalDigits(
         into text: UnsafeMutableBufferPointer<UInt8>, at start: Int = 0, width: Int = 1
     ) -> Int {
         var (count, rest) = (1, self / 10)
@@ -28,7 +28,7 @@ extension UInt64 {
 
     package func appendDigits(to bytes: inout [UInt8], width: Int = 1) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: UInt64.digitsMaximum) { text in
-            bytes.append(contentsOf: text[..<writeDigits(into: text, width: width)])
+            bytes.append(contentsOf: text[..<writeDecimalDigits(into: text, width: width)])
         }
     }
 }

@@ -50,15 +50,15 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
     fileprivate static func text(ofIPv4 number: UInt32, port: UInt16?) -> String {
         String(unsafeUninitializedCapacity: port == nil ? 15 : 21) { text in
             var count = 0
-            func appendNumber(_ value: UInt32, behind mark: Unicode.Scalar) {
+            func appendDecimal(_ value: UInt32, behind mark: Unicode.Scalar) {
                 if count > 0 {
                     text[count] = UInt8(ascii: mark)
                     count = count + 1
                 }
-                count = UInt64(value).writeDigits(into: text, at: count)
+                count = UInt64(value).writeDecimalDigits(into: text, at: count)
             }
-            for place: UInt32 in 0..<4 { appendNumber(number >> (24 - 8 * place) & 0xFF, behind: ".") }
-            if let port { appendNumber(UInt32(port), behind: ":") }
+            for place: UInt32 in 0..<4 { appendDecimal(number >> (24 - 8 * place) & 0xFF, behind: ".") }
+            if let port { appendDecimal(UInt32(port), behind: ":") }
             return count
         }
     }
@@ -77,12 +77,12 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
                 longest = start..<index + 1
             }
         }
-        func joinedGroups(_ part: ArraySlice<UInt16>) -> String {
+        func colonSeparatedHex(_ part: ArraySlice<UInt16>) -> String {
             part.map { String($0, radix: 16) }.joined(separator: ":")
         }
-        guard longest.count > 1 else { return joinedGroups(groups[...]) }
-        return joinedGroups(groups[..<longest.lowerBound]) + "::"
-            + joinedGroups(groups[longest.upperBound...])
+        guard longest.count > 1 else { return colonSeparatedHex(groups[...]) }
+        return colonSeparatedHex(groups[..<longest.lowerBound]) + "::"
+            + colonSeparatedHex(groups[longest.upperBound...])
     }
 }
 

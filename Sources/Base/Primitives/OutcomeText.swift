@@ -17,7 +17,7 @@ package struct OutcomeText: Hashable, Sendable, ExpressibleByStringInterpolation
     package static let removed: OutcomeText = OutcomeText("removed", json: "is removed")
 
     /// The outcome of changing the config keys `keys` of a running workload.
-    package static func updatedInPlace(_ keys: [String]) -> OutcomeText {
+    package static func updatedWithoutRestart(keys: [String]) -> OutcomeText {
         let list: String = keys.joined(separator: ", ")
         return OutcomeText("updated \(list) without a restart", json: "took over \(list)")
     }

@@ -10,7 +10,7 @@ extension WallTime {
         return String(unsafeUninitializedCapacity: 24) { text in
             var count = 0
             func appendField(_ number: Int64, digits: Int, _ mark: Unicode.Scalar) {
-                count = number.magnitude.writeDigits(into: text, at: count, width: digits) + 1
+                count = number.magnitude.writeDecimalDigits(into: text, at: count, width: digits) + 1
                 text[count - 1] = UInt8(ascii: mark)
             }
             appendField(year, digits: 4, "-")
@@ -51,11 +51,13 @@ extension WallTime {
         guard bytes.count >= 20, bytes.last == UInt8(ascii: "Z"), bytes[4] == UInt8(ascii: "-"),
             bytes[7] == UInt8(ascii: "-"), bytes[10] == UInt8(ascii: "T")
         else { return nil }
-        func integer(_ range: Range<Int>) -> Int? {
+        func parseNonNegativeInteger(_ range: Range<Int>) -> Int? {
             Int(String(decoding: bytes[range], as: UTF8.self)).flatMap { $0 >= 0 ? $0 : nil }
         }
-        guard let year = integer(0..<4), let month = integer(5..<7), let day = integer(8..<10),
-            let hour = integer(11..<13), let minute = integer(14..<16), let second = integer(17..<19),
+        guard let year = parseNonNegativeInteger(0..<4), let month = parseNonNegativeInteger(5..<7),
+            let day = parseNonNegativeInteger(8..<10),
+            let hour = parseNonNegativeInteger(11..<13), let minute = parseNonNegativeInteger(14..<16),
+            let second = parseNonNegativeInteger(17..<19),
             (1...12).contains(month), (1...31).contains(day)
         else { return nil }
         // Convert the date to days since 1970, starting years in March so that the leap day comes last.

@@ -72,7 +72,7 @@ package struct ChildProcess {
 
     /// Starts the program with the standard stream `stream` connected to a pipe. Returns nil on failure. The returned end of the
     /// pipe must be closed after use.
-    package func spawn(piping stream: Int32) -> (process: pid_t, pipe: Int32)? {
+    package func spawnWithPipe(onStandardStream stream: Int32) -> (process: pid_t, pipe: Int32)? {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else { return nil }
         for end in ends { _ = fcntl(end, F_SETFL, 0) }
@@ -91,7 +91,7 @@ package struct ChildProcess {
     /// Runs the program until it exits, and returns its wait status and standard output, or nil if it can't be started. The
     /// output pipe is closed after `limit` bytes.
     package func runCapturingOutput(upTo limit: Int) -> (status: Int32, bytes: [UInt8])? {
-        guard let (process, pipe) = spawn(piping: STDOUT_FILENO) else { return nil }
+        guard let (process, pipe) = spawnWithPipe(onStandardStream: STDOUT_FILENO) else { return nil }
         let bytes: [UInt8] = FileBytes.read(pipe, upTo: limit) ?? []
         close(pipe)
         return (ChildProcess.wait(for: process), bytes)

@@ -33,7 +33,7 @@ package struct DirectoryChangeNotifier {
     }
 
     /// Starts watching a directory, unless it is missing or unreadable. Call this before reading the directory's entries.
-    package mutating func watch(_ path: String, for events: Events) {
+    package mutating func watchDirectory(at path: String, for events: Events) {
         let directory: Int32 = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard directory >= 0 else { return }
         directories.append(directory)

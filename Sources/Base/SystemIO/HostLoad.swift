@@ -24,7 +24,7 @@ package enum HostLoad {
     }
 
     /// Returns an error's advice, prefixed with a note about the overload if this host is overloaded.
-    package static func prefixingOverloadNote(_ advice: String) -> String {
+    package static func adviceWithOverloadNote(_ advice: String) -> String {
         overloadNote.map { "\($0), which may be the cause; otherwise \(advice)" } ?? advice
     }
 }

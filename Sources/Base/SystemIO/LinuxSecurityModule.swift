@@ -34,7 +34,7 @@ package enum LinuxSecurityModule {
     /// Switches this process to the label `unconfined` if it has an AppArmor profile in unconfined mode. mesh's own profile is in
     /// that mode, and only grants user namespaces. Without the switch, children would inherit the profile's label, and confined
     /// daemons accept signals only from unconfined processes.
-    package static func leaveUnconfinedProfile() {
+    package static func dropUnconfinedModeAppArmorProfile() {
         if appArmorLabel()?.mode == "unconfined" { _ = changeProfile(to: "unconfined") }
     }
 

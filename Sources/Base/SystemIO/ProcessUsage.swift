@@ -22,11 +22,13 @@ package struct ProcessUsage: Hashable {
     package init(below launch: pid_t, isExact: Bool = false) {
         for child in ProcessUsage.children(of: launch)
         where !ProcessUsage.readText("/proc/\(child)/comm").hasPrefix("mesh-sidecar") {
-            addProcessTree(child, depth: 0, isExact: isExact)
+            addUsageOfProcessTree(child, depth: 0, countsSharedPagesOnce: isExact)
         }
     }
 
-    private mutating func addProcessTree(_ process: pid_t, depth: Int, isExact: Bool) {
+    private mutating func addUsageOfProcessTree(
+        _ process: pid_t, depth: Int, countsSharedPagesOnce isExact: Bool
+    ) {
         ticks += ProcessUsage.cpuTicks(
             fromProcStat: FileBytes.read("/proc/\(process)/stat", limit: 4096) ?? [])
         memory +=
@@ -35,7 +37,7 @@ package struct ProcessUsage: Hashable {
         // Limit the depth, because process ids may be reused during the walk and could form a cycle.
         guard depth < 64 else { return }
         for child in ProcessUsage.children(of: process) {
-            addProcessTree(child, depth: depth + 1, isExact: isExact)
+            addUsageOfProcessTree(child, depth: depth + 1, countsSharedPagesOnce: isExact)
         }
     }
 

@@ -104,7 +104,7 @@ private final class PendingCertificateRequest {
     }
 
     private func parseResponse(_ body: [UInt8]) -> Result<IssuedCertificate, IssuerClientError> {
-        switch Result(catching: { () throws(IssuerMessageError) in try IssuerAnswer(canonical: body) }) {
+        switch Result(catching: { () throws(IssuerMessageError) in try IssuerResponse(canonical: body) }) {
         case .failure(let error): return .failure(.malformed("\(error)"))
         case .success(.refused(let reason)): return .failure(.refused(reason))
         case .success(.issued(let issued)):

@@ -129,7 +129,7 @@ package struct JSONWriter: Sendable {
     package mutating func member(_ key: StaticString, _ value: UInt64) {
         writeKey(key)
         appendWithComma(atMost: UInt64.digitsMaximum) {
-            value.writeDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
+            value.writeDecimalDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
         }
         needsComma = true
     }

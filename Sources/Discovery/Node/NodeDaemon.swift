@@ -41,7 +41,7 @@ enum NodeDaemon {
             topics: try directory.listen(at: paths.topicsSocket),
             issuer: try directory.listen(at: paths.issuerSocket))
         var notice = DirectoryChangeNotifier(signal: SIGIO)
-        notice.watch(paths.nodeDirectory, for: [.deleted, .repeatedly])
+        notice.watchDirectory(at: paths.nodeDirectory, for: [.deleted, .repeatedly])
         try Directory.makePrivate(paths.state)
         let issuerLog = try IssuerLogPipe()
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)

@@ -34,7 +34,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             // Values with workload names are validated later, because they may include the trust domain, which isn't known yet.
             if !key.containsWorkloadNames {
                 try flags.parseFlagValue(
-                    text, for: key, NameResolutionContext(namespace: "default", trustDomain: nil))
+                    text, for: key, WorkloadNameContext(namespace: "default", trustDomain: nil))
             }
             texts.append(RawFlag(key: key.name, text: text))
         }
@@ -67,7 +67,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         let leader = file?.primaryProgram
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
-            (try? ImageName(parsing: image))?.lastPathComponent ?? command.first ?? programs.first?.command
+            (try? ContainerImageName(parsing: image))?.lastPathComponent ?? command.first ?? programs.first?
+            .command
             .first ?? ""
         let made: WorkloadConfiguration
         do throws(ConfigurationError) {
@@ -81,7 +82,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             // A command given on the command line replaces the config file's programs, and runs in the image of the file's first
             // program.
             if programs.isEmpty, let file, let leader {
-                configuration.image = file.withOnlyProgram(leader).image
+                configuration.image = file.singleProgramConfiguration(for: leader).image
                 configuration.user = leader.user
             }
             try parsedFlags(inNamespace: name.workload.namespace, command: command, trustDomain: trustDomain)
@@ -164,7 +165,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         for text in texts {
             guard let key = ConfigurationKey.named(text.key) else { continue }
             try flags.parseFlagValue(
-                text.text, for: key, NameResolutionContext(namespace: space, trustDomain: trustDomain))
+                text.text, for: key, WorkloadNameContext(namespace: space, trustDomain: trustDomain))
         }
         return flags
     }

@@ -29,7 +29,7 @@ enum LaunchAsUser {
             try createUserDirectory(account, below: system.state, "MESH_STATE_DIR")
             try linkToSystemNode(
                 system, runtime,
-                WorkloadNameGrant(userID: account.userID, workload: workload, executable: executable))
+                RunAsWorkloadGrant(userID: account.userID, workload: workload, executable: executable))
         }
         try account.switchToUser()
         let paths = Directories.paths(
@@ -40,7 +40,7 @@ enum LaunchAsUser {
     /// Creates a symlink from the user's runtime directory to the directory of root's node, and authorizes the user to run this
     /// workload.
     private static func linkToSystemNode(
-        _ system: MeshPaths, _ runtime: String, _ grant: WorkloadNameGrant
+        _ system: MeshPaths, _ runtime: String, _ grant: RunAsWorkloadGrant
     ) throws(LaunchFailure) {
         let node = runtime + "/node"
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
@@ -86,18 +86,18 @@ enum IssuerConnection {
     private static let timeoutMilliseconds = 5_000
 
     /// Tells the issuer which user may run as which workload. The grant is valid until this process exits.
-    static func register(_ grant: WorkloadNameGrant, _ paths: MeshPaths) throws(LaunchFailure) {
+    static func register(_ grant: RunAsWorkloadGrant, _ paths: MeshPaths) throws(LaunchFailure) {
         // Retry once, because a node that exits during the request is restarted.
         var answer = try sendGrantRequest(grant, paths)
         if answer == nil { answer = try sendGrantRequest(grant, paths) }
         guard let answer else {
             throw LaunchFailure(
                 "the issuer at \(paths.issuerSocket) is not responding",
-                fix: HostLoad.prefixingOverloadNote("see the node's log"))
+                fix: HostLoad.adviceWithOverloadNote("see the node's log"))
         }
-        guard answer != WorkloadNameGrant.taken else { return }
+        guard answer != RunAsWorkloadGrant.taken else { return }
         let reason =
-            if case .refused(let reason)? = try? IssuerAnswer(canonical: answer) { reason } else {
+            if case .refused(let reason)? = try? IssuerResponse(canonical: answer) { reason } else {
                 "unrecognized response"
             }
         throw LaunchFailure(
@@ -106,7 +106,7 @@ enum IssuerConnection {
     }
 
     private static func sendGrantRequest(
-        _ grant: WorkloadNameGrant, _ paths: MeshPaths
+        _ grant: RunAsWorkloadGrant, _ paths: MeshPaths
     ) throws(LaunchFailure) -> [UInt8]? {
         let socket = try connect(paths)
         defer { close(socket) }

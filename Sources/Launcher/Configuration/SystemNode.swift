@@ -10,7 +10,7 @@ import Workloads
 enum SystemNode {
     /// Returns whether the node directory in `paths` resolves to that of the system-wide node.
     static func isSelected(_ paths: MeshPaths) -> Bool {
-        SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: paths.nodeDirectory)
+        DirectoryOwnership.isNonRootOwnedDirectory(MeshPaths.systemNodeDirectory, sameAs: paths.nodeDirectory)
     }
 
     /// Points a non-root user's launches at the system-wide node, or back at the user's own node if there is none.
@@ -57,7 +57,7 @@ enum SystemNode {
         }
         throw LaunchFailure(
             "this host's node is not responding at \(MeshPaths.systemNodeDirectory)",
-            fix: HostLoad.prefixingOverloadNote("as root: systemctl restart mesh-system"))
+            fix: HostLoad.adviceWithOverloadNote("as root: systemctl restart mesh-system"))
     }
 
     /// How long to wait for the node to respond. If the node exits, systemd restarts it after 100 ms.

@@ -17,7 +17,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset("JOURNAL_STREAM")
         // Hide these variables from the program. The runner set them for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
-        unset(InstanceAddressInfo.variableName)
+        unset(InstanceAddressAndDNSInfo.variableName)
         unset(LeaseDeadlineFile.variableName)
         unset(ProgramExitNotice.variableName)
         unset([Mount].variableName)

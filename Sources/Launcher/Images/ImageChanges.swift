@@ -37,7 +37,7 @@ struct ImageChanges {
     var relativePath: String { String(directory.dropFirst(images.count + 1)) }
 
     func volumePath(at target: String) -> String {
-        MeshPaths.imageVolumeDirectory(for: target, inChangesDirectory: directory)
+        MeshPaths.imageDeclaredVolumeDirectory(forMountPoint: target, inChangesDirectory: directory)
     }
 
     /// Creates a value with a dummy directory, for a launch plan that is inspected but not run.
@@ -108,7 +108,7 @@ struct ImageChanges {
         var number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
             self.init(
-                directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
+                directory: "\(paths.managedWritableLayersDirectory(of: workload))/\(number)", isKept: true,
                 images: paths.imagesDirectory)
             try createDirectory()
             let gate: Int32 = try waitForTransfers()
@@ -124,7 +124,7 @@ struct ImageChanges {
         let number: Int =
             Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         self.init(
-            directory: "\(paths.managedImageChangesDirectory(workload))/\(number)", isKept: true,
+            directory: "\(paths.managedWritableLayersDirectory(of: workload))/\(number)", isKept: true,
             images: paths.imagesDirectory)
         try createDirectory()
         _ = try waitForTransfers()

@@ -5,7 +5,7 @@ import Workloads
 
 struct ImagePlan {
     @Boxed private(set) var stored: StoredImage
-    let program: ImageStartParameters
+    let program: ImageProgramStartSettings
     let hostName: String
     var rights: ImageCredentials
     let isReadOnly: Bool

@@ -55,7 +55,7 @@ struct ImagePreparation {
             image: paths.unpackedImageDirectory(stored), changes: changes.upper, volumes: all)
         defer { tree.closeAll() }
         let user = try resolveUser(stored, tree)
-        let program = ImageStartParameters(
+        let program = ImageProgramStartSettings(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Directories.environmentVariable("TERM"))
         // Preserve the user-supplied arguments byte for byte.
@@ -86,8 +86,10 @@ struct ImagePreparation {
     // MARK: Finding the image
 
     private func findOrPullImage() throws(LaunchFailure) -> (StoredImage, lock: Int32) {
-        let name: ImageName
-        do throws(ConfigurationError) { name = try ImageName(parsing: configuration.image.name) } catch {
+        let name: ContainerImageName
+        do throws(ConfigurationError) {
+            name = try ContainerImageName(parsing: configuration.image.name)
+        } catch {
             throw LaunchFailure(error)
         }
         let ordered = Directories.environmentVariable(MeshPaths.orderedImageName).flatMap {
@@ -124,7 +126,7 @@ struct ImagePreparation {
 
     /// Finds and locks the local image whose digest the deployment order specifies (`ordered`). If `ordered` is nil, matches by
     /// name alone.
-    private func lockedImage(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
+    private func lockedImage(_ name: ContainerImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
         if let ordered, let pinned = lockedImage(name, pinned: ordered) { return pinned }
         guard let found = lockedImage(name) else { return nil }
         if found.0.digest == ordered ?? found.0.digest { return found }
@@ -134,7 +136,7 @@ struct ImagePreparation {
 
     private static let orderedAttempts = 3
 
-    private func pull(_ name: ImageName) throws(LaunchFailure) -> WaitStatus {
+    private func pull(_ name: ContainerImageName) throws(LaunchFailure) -> WaitStatus {
         // Pass on the variables needed to reach a registry, which mesh's own processes normally don't inherit.
         let usual = getenv(MeshProcessEnvironment.moreName).map { String(cString: $0) }
         let wanted = ImagePreparation.registryVariables.flatMap { [$0, $0.lowercased()] }
@@ -158,7 +160,9 @@ struct ImagePreparation {
     ]
 
     /// Returns the stored image with a lock that keeps its files from being removed, or nil if the image is missing or can't be locked.
-    private func lockedImage(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
+    private func lockedImage(_ name: ContainerImageName, pinned digest: String? = nil) -> (
+        StoredImage, lock: Int32
+    )? {
         let file = digest.map { paths.imageMetadataFile(name, pinned: $0) } ?? paths.imageMetadataFile(name)
         guard let bytes = FileBytes.read(file),
             let stored = try? StoredImage(canonical: bytes)
@@ -203,7 +207,7 @@ struct ImagePreparation {
     }
 
     private func findExecutable(
-        _ word: SystemText, _ program: ImageStartParameters, in tree: ImageTree
+        _ word: SystemText, _ program: ImageProgramStartSettings, in tree: ImageTree
     ) throws(LaunchFailure) -> OpenExecutable {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
@@ -382,7 +386,7 @@ extension WorkloadConfiguration {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }
         if kinds.contains(.ofLaunch) { return instance.bytes.hex }
-        let settings = ([self] + programs.map(withOnlyProgram)).map { own in
+        let settings = ([self] + programs.map(singleProgramConfiguration)).map { own in
             CBOR.array([own.image.item] + own.command.map { .text($0) })
         }
         return "\(CBOR.array(settings).shortHash)"

@@ -17,7 +17,7 @@ enum InstanceHostName {
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : InstanceAddressInfo.fromEnvironment?.tag.label ?? Directories.environmentVariable(
+            : InstanceAddressAndDNSInfo.fromEnvironment?.tag.label ?? Directories.environmentVariable(
                 MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }

@@ -14,7 +14,7 @@ struct SystemdScopeRequest {
 
     /// Sends the request to systemd's socket at `path`, and waits until the process is in a new cgroup that it may subdivide.
     func send(to path: String) throws(LaunchFailure) {
-        let connection = Socket.connected(to: path, isBlocking: true) {
+        let connection = Socket.makeConnected(to: path, isBlocking: true) {
             Socket.setTimeouts(milliseconds: 5_000, on: $0)
         }
         let socket = try checked(connection ?? -1, "cannot connect to systemd at \(path)")

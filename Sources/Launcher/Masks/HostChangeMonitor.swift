@@ -98,7 +98,9 @@ final class HostChangeMonitor {
         if prompt.isDue, prompt.quietUntil <= now { rearmFastWatches() }
         if lazy.isDue, lazy.quietUntil <= now {
             lazy.notice.stopWatchingAll()
-            for path in masks.watchedDirectories { lazy.notice.watch(path, for: [.created, .deleted]) }
+            for path in masks.watchedDirectories {
+                lazy.notice.watchDirectory(at: path, for: [.created, .deleted])
+            }
             // If the kernel doesn't support directory notifications, poll every second.
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
@@ -125,10 +127,10 @@ final class HostChangeMonitor {
         prompt.notice.stopWatchingAll()
         let views: [RunDirectoryView] = trees.flatMap(\.views)
         for path in Set(views.map(\.path) + views.compactMap(\.backingPath)) {
-            prompt.notice.watch(path, for: [.created, .deleted])
+            prompt.notice.watchDirectory(at: path, for: [.created, .deleted])
         }
         for path in names?.directories ?? [] {
-            prompt.notice.watch(path, for: [.created, .deleted, .modified])
+            prompt.notice.watchDirectory(at: path, for: [.created, .deleted, .modified])
         }
     }
 

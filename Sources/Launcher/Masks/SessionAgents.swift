@@ -71,7 +71,7 @@ struct DummyAgentSockets {
                 chmod(directory, 0o700)
             }
             guard !agent.isAdmitted else { continue }
-            if let listener = Socket.listening(at: agent.socket, backlog: 1, isBlocking: true) {
+            if let listener = Socket.makeListening(at: agent.socket, backlog: 1, isBlocking: true) {
                 waiting[listener] = (agent, open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC))
             }
         }

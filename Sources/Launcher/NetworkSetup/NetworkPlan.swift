@@ -78,8 +78,8 @@ package struct NetworkPlan: Equatable, Sendable {
     /// The maximum GSO packet size on the veth pair, which carries many TCP segments as one packet. A sidecar's largest write
     /// (256 KiB) fits.
     static let vethPacketBytes: UInt32 = 264 << 10
-    package static let tapMTU = UInt32(EmulatedNetwork.transmissionUnit)
-    package static let workloadDevice = WorkloadInterface.name
+    package static let tapMTU = UInt32(UserSpaceStackNetwork.transmissionUnit)
+    package static let workloadDevice = WorkloadNetworkInterface.name
     package static let meshDevice = "m0"
     package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }
     package static let meshGateway = IPAddress(v4: 0xA9FE_4D01)
@@ -95,7 +95,8 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
-            destination: AddressPrefix(SubstituteClientAddresses.baseV6, 120), device: device, isLocal: true,
+            destination: AddressPrefix(SubstituteClientAddressPool.baseV6, 120), device: device,
+            isLocal: true,
             isInMainTable: false, metric: UInt32(metric))
         return NamespacedStep(space: .workload, step: .route(route))
     }
@@ -121,10 +122,11 @@ package struct NetworkPlan: Equatable, Sendable {
         // one, a datagram would get its destination address as its source, but the peer expects the workload's address.
         var locals = [
             AddressPrefix(
-                IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: own.ranges.own.first)), 16)
+                IPAddress(
+                    v4: VirtualAddressTable.sourceAddressForLoopbackDelivery(from: own.ranges.own.first)), 16)
         ]
         if own.ranges.own != .original {
-            locals.append(AddressPrefix(IPAddress(v4: SubstituteClientAddresses.base), 24))
+            locals.append(AddressPrefix(IPAddress(v4: SubstituteClientAddressPool.base), 24))
         }
         // Add each route on both lo and eth0. A packet to the workload's own address reports eth0 as its device, and a packet to
         // 127.0.0.1 reports lo. A reply that selects a device (IP_PKTINFO or SO_BINDTODEVICE) uses only that device's routes.
@@ -139,7 +141,8 @@ package struct NetworkPlan: Equatable, Sendable {
         stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6SetupSteps) ?? [] : []
     }
 
-    private static func vethSetupSteps(_ own: IPAddress, _ ranges: LaunchAddressRanges) -> [NamespacedStep] {
+    private static func vethSetupSteps(_ own: IPAddress, _ ranges: InstanceAddressRanges) -> [NamespacedStep]
+    {
         var mesh: [Step] = [
             .up("lo"), .address(AddressPrefix(meshGateway), meshDevice), .up(meshDevice),
             .route(Route(destination: AddressPrefix(own), device: meshDevice)),

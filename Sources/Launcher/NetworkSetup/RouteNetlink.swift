@@ -42,7 +42,7 @@ final class RouteNetlink {
         rtnl_link_set_ns_fd(other, peerNamespace)
         var (result, index): (Int32, Int32) = (-NLE_EXIST, 0)
         // Each tunnel module of the host adds a device to a new namespace, so the usual index may be taken.
-        for candidate in WorkloadInterface.indexes where result == -NLE_EXIST || result == -NLE_BUSY {
+        for candidate in WorkloadNetworkInterface.indexes where result == -NLE_EXIST || result == -NLE_BUSY {
             index = candidate
             rtnl_link_set_ifindex(link, index)
             rtnl_link_set_ifindex(other, index + 1)

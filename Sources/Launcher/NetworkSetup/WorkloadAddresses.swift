@@ -9,7 +9,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
     package var v4: UInt32
     /// The IPv6 address, or nil if the trust domain doesn't exist yet.
     package var v6: IPAddress?
-    package var ranges = LaunchAddressRanges()
+    package var ranges = InstanceAddressRanges()
 
     /// The value that a dry run uses if no trust domain exists yet.
     package static let unknown = WorkloadAddresses(v4: 0, v6: nil)
@@ -20,14 +20,14 @@ package struct WorkloadAddresses: Equatable, Sendable {
     }
 
     /// Derives the addresses from the workload's name and `domain`, the trust domain of its certificates.
-    package init(_ workload: WorkloadName, instance: InstanceAddressTag? = nil, domain: TrustDomainID) {
+    package init(_ workload: WorkloadName, instance: InstanceAddressHashInput? = nil, domain: TrustDomainID) {
         v4 = VirtualAddressTable.preferredAddress(workload, instance: instance, domain: domain)
         v6 = VirtualAddressTable.ipv6Address(for: v4, domain: domain)
     }
 
     /// Returns the workload's equivalent addresses in `ranges`.
-    package func translated(to ranges: LaunchAddressRanges) -> WorkloadAddresses {
-        var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.addressWithSameOffset(as: v4), v6: v6)
+    package func translated(to ranges: InstanceAddressRanges) -> WorkloadAddresses {
+        var moved = WorkloadAddresses(v4: v4 == 0 ? 0 : ranges.own.translateIntoThisRange(v4), v6: v6)
         moved.ranges = ranges
         return moved
     }
@@ -53,7 +53,7 @@ package struct WorkloadAddresses: Equatable, Sendable {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
                     return WorkloadAddresses(
-                        workload, instance: InstanceAddressInfo.fromEnvironment?.tag, domain: bundle.id)
+                        workload, instance: InstanceAddressAndDNSInfo.fromEnvironment?.tag, domain: bundle.id)
                 } catch {
                     throw LaunchFailure(
                         "invalid trust bundle \(file): \(error)", fix: "restore it from a backup")
@@ -78,13 +78,15 @@ package struct WorkloadAddresses: Equatable, Sendable {
         } while elapsed < timeout
         throw LaunchFailure(
             "timed out after \(elapsed / 1_000) s waiting for the node to create a trust domain",
-            fix: HostLoad.prefixingOverloadNote("read \(paths.state)/node.log"))
+            fix: HostLoad.adviceWithOverloadNote("read \(paths.state)/node.log"))
     }
 
     /// Returns whether the issuer is serving connections. If so, it has already tried to create the domain, and waiting longer
     /// won't help.
     private static func hasIssuerStarted(_ paths: MeshPaths) -> Bool {
-        guard let socket = Socket.connected(to: paths.issuerSocket, isBlocking: false) else { return false }
+        guard let socket = Socket.makeConnected(to: paths.issuerSocket, isBlocking: false) else {
+            return false
+        }
         defer { close(socket) }
         shutdown(socket, Int32(SHUT_WR))
         return Poll.wait(for: .input(socket), milliseconds: 1_000) == .ready
@@ -96,9 +98,9 @@ package struct WorkloadAddresses: Equatable, Sendable {
     }
 }
 
-extension InstanceAddressInfo {
+extension InstanceAddressAndDNSInfo {
     /// The address information that the runner passed in the environment, or nil if this instance has no address of its own.
-    static var fromEnvironment: InstanceAddressInfo? {
-        Directories.environmentVariable(variableName).flatMap { InstanceAddressInfo(parsing: $0.utf8) }
+    static var fromEnvironment: InstanceAddressAndDNSInfo? {
+        Directories.environmentVariable(variableName).flatMap { InstanceAddressAndDNSInfo(parsing: $0.utf8) }
     }
 }

@@ -10,24 +10,25 @@ enum WorkloadIPRangeSelector {
     /// Returns the workload's virtual IP ranges. If `keeps` is true (false in a dry run), the choice is stored for a named workload.
     static func chooseRanges(
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, storesChoice keeps: Bool
-    ) throws(LaunchFailure) -> LaunchAddressRanges {
+    ) throws(LaunchFailure) -> InstanceAddressRanges {
         let workload = configuration.workload
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
         var choice = AddressRangeSelector(configuration)
         // Check whether the workload's records or state data directory exists before reading the range file. A concurrent launch
         // writes the range file first, and creates the two directories later.
-        choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
-            where: Directories.exists)
+        choice.isEarlier = [paths.flowRecordsDirectory(of: workload), paths.stateDataDirectory(workload)]
+            .contains(
+                where: Directories.exists)
         choice.kept = FileBytes.readText(file).flatMap {
             try? VirtualAddressRange(parsing: String($0.prefix { !$0.isNewline }))
         }
-        switch Directories.environmentVariable(LaunchAddressRanges.variable) {
+        switch Directories.environmentVariable(InstanceAddressRanges.variable) {
         case nil: break
-        case LaunchAddressRanges.earlier?: choice.isEarlier = true
+        case InstanceAddressRanges.earlier?: choice.isEarlier = true
         case let text?:
             do { choice.preset = try VirtualAddressRange(parsing: text) } catch {
-                throw LaunchFailure("\(LaunchAddressRanges.variable): \(error)", fix: "")
+                throw LaunchFailure("\(InstanceAddressRanges.variable): \(error)", fix: "")
             }
         }
         choice.hostNetworks =

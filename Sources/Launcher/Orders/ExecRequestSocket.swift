@@ -26,7 +26,7 @@ extension UnixAddress {
     /// Returns a non-blocking Unix socket that listens at `path`.
     static func listen(at path: String, _ kind: Socket.Kind) throws(LaunchFailure) -> Int32 {
         try checked(
-            Socket.listening(at: path, kind, backlog: 256, isBlocking: false) ?? -1,
+            Socket.makeListening(at: path, kind, backlog: 256, isBlocking: false) ?? -1,
             "cannot listen on \(path)"
         )
     }

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 struct PortHealthCheck {
-    let probe: ServiceProbe
+    let probe: HealthCheckPortProbe
     /// The workload's mesh address, which may be the only address that the program listens on.
     let own: UInt32
 
@@ -57,7 +57,7 @@ struct PortHealthCheck {
             let bytes = withUnsafeBytes(of: listener.address) { Array($0.prefix(Int(listener.address_size))) }
             guard listener.port == probe.port, let address = IPAddress(bytes) else { return false }
             return ListenerAddress(address, isIPv6Only: listener.is_ipv6_only != 0)
-                .isReachable(viaIPv4: IPAddress(v4: own), orIPv6: IPAddress(high: 0, low: 1))
+                .isReachableFromMesh(ipv4Address: IPAddress(v4: own), ipv6Address: IPAddress(high: 0, low: 1))
         }
     }
 
@@ -81,7 +81,7 @@ struct PortHealthCheck {
     private func connectToProgram() -> Int32? {
         var first: Int32?
         for address in [IPAddress(v4: 0x7F00_0001), IPAddress(high: 0, low: 1), IPAddress(v4: own)] {
-            if let connection = Socket.connected(to: Endpoint(address, probe.port), isBlocking: true) {
+            if let connection = Socket.makeConnected(to: Endpoint(address, probe.port), isBlocking: true) {
                 return connection
             }
             first = first ?? errno

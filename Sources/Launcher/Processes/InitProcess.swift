@@ -50,7 +50,7 @@ struct InitProcess {
         // Redirect stderr, so that init's messages about the program also go to the program's log.
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
-        LinuxSecurityModule.leaveUnconfinedProfile()
+        LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
         var loop = InitLoop(
             plan, workload: workload, channel: channel, context: context, contexts: contexts, agents: agents,
             follower: follower)

@@ -49,10 +49,11 @@ struct InstanceDirectory {
         }
         try checked(
             FileBytes.overwrite(
-                path + "/" + LaunchAddressRanges.fileName, with: plan.ownAddress.ranges.fileContents)
+                path + "/" + InstanceAddressRanges.fileName, with: plan.ownAddress.ranges.fileContents)
         )
-        if let own = InstanceAddressInfo.fromEnvironment {
-            try checked(FileBytes.overwrite(path + "/" + InstanceAddressInfo.fileName, with: own.encoded))
+        if let own = InstanceAddressAndDNSInfo.fromEnvironment {
+            try checked(
+                FileBytes.overwrite(path + "/" + InstanceAddressAndDNSInfo.fileName, with: own.encoded))
         }
         try ResolverFileWriter(plan).write()
         for memory in plan.sharedMemory {
@@ -105,7 +106,7 @@ struct InstanceDirectory {
         return CBOR.array([
             .unsigned(UInt64(getpid())), .text(name),
             .unsigned(UInt64(WallTime.current().milliseconds)),
-            .unsigned(LaunchProtocolLevel.own),
+            .unsigned(LaunchProtocolVersion.own),
         ]).encoded()
     }
 

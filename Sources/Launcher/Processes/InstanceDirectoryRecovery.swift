@@ -45,13 +45,13 @@ struct InstanceDirectoryRecovery {
         // permission to use the workload's name. The runner restarts the launch instead, because the directory is missing.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.stopWatchingAll()
-        notice.watch(directory.path, for: .deleted)
+        notice.watchDirectory(at: directory.path, for: .deleted)
         guard !directory.isComplete else { return nil }
         do throws(LaunchFailure) {
             try LaunchPreparation.makeDirectories(plan.paths, plan.account)
             _ = try? SystemNode.selectNode(plan.paths, plan.account)
             let renewed: InstanceDirectory = try directory.recreated(plan)
-            notice.watch(renewed.path, for: .deleted)
+            notice.watchDirectory(at: renewed.path, for: .deleted)
             hasFailed = false
             return renewed
         } catch {

@@ -146,7 +146,7 @@ final class LaunchShutdown {
         var signal = mesh_signal()
         while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {
             // Keep draining if the signal is the runner's request for a graceful stop. The runner signals again after the stop timeout.
-            let isLeaving: Bool = signal.code == -1 && signal.value == LaunchProtocolLevel.leaveValue
+            let isLeaving: Bool = signal.code == -1 && signal.value == LaunchProtocolVersion.leaveValue
             guard [SIGINT, SIGTERM, SIGHUP, SIGQUIT].contains(signal.number), !isLeaving,
                 !supervisor.signals.ignores(signal.number)
             else { continue }

@@ -23,7 +23,7 @@ extension LaunchSupervisor {
             case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
             case _
             where signal.number == SIGTERM && signal.code == -1
-                && signal.value == LaunchProtocolLevel.leaveValue:
+                && signal.value == LaunchProtocolVersion.leaveValue:
                 beginGracefulStop()
             case let route where group != nil: forwardToPrograms(signal, route)
             case .ignore: continue

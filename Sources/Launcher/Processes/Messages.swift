@@ -48,7 +48,7 @@ extension NamespaceBuilderMessage {
                 .unsigned(3), .text(network.datapath.rawValue), .bool(network.hasTAP),
                 .bool(network.hasIPv6),
             ]).encoded()
-        case .initial(let id): CBOR.array([.unsigned(4), .bitPattern(id)]).encoded()
+        case .initial(let id): CBOR.array([.unsigned(4), .unsignedBitPattern(of: id)]).encoded()
         case .failed(let why): CBOR.array([.unsigned(5), .text(why)]).encoded()
         case .dials: CBOR.array([.unsigned(6)]).encoded()
         case .packets: CBOR.array([.unsigned(7)]).encoded()
@@ -78,10 +78,10 @@ extension InitMessage {
         switch self {
         case .prepared: CBOR.array([.unsigned(1)]).encoded()
         case .failed(let why): CBOR.array([.unsigned(2), .text(why)]).encoded()
-        case .notExecuted(let code): CBOR.array([.unsigned(3), .bitPattern(code)]).encoded()
-        case .stopped(let signal): CBOR.array([.unsigned(4), .bitPattern(signal)]).encoded()
+        case .notExecuted(let code): CBOR.array([.unsigned(3), .unsignedBitPattern(of: code)]).encoded()
+        case .stopped(let signal): CBOR.array([.unsigned(4), .unsignedBitPattern(of: signal)]).encoded()
         case .continued: CBOR.array([.unsigned(5)]).encoded()
-        case .ended(let status): CBOR.array([.unsigned(6), .bitPattern(status)]).encoded()
+        case .ended(let status): CBOR.array([.unsigned(6), .unsignedBitPattern(of: status)]).encoded()
         }
     }
 
@@ -106,10 +106,10 @@ extension InitCommand {
         switch self {
         case .forward(let signal, let value):
             CBOR.array([
-                .unsigned(1), .bitPattern(signal),
+                .unsigned(1), .unsignedBitPattern(of: signal),
                 value.map { .unsigned(UInt64(bitPattern: $0)) } ?? .null,
             ]).encoded()
-        case .hangUp(let signal): CBOR.array([.unsigned(2), .bitPattern(signal)]).encoded()
+        case .hangUp(let signal): CBOR.array([.unsigned(2), .unsignedBitPattern(of: signal)]).encoded()
         case .serve: CBOR.array([.unsigned(3)]).encoded()
         case .followHost: CBOR.array([.unsigned(4)]).encoded()
         }

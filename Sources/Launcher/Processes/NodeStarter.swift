@@ -82,7 +82,7 @@ enum NodeStarter {
     /// its PID is unknown, and nil if connecting fails.
     static func listenerPID(_ path: String) -> pid_t? {
         // EAGAIN means that a process is listening, but its backlog is full.
-        guard let socket = Socket.connected(to: path, isBlocking: false) else {
+        guard let socket = Socket.makeConnected(to: path, isBlocking: false) else {
             return errno == EAGAIN ? 0 : nil
         }
         defer { close(socket) }

@@ -28,12 +28,12 @@ struct SidecarChildren {
     mutating func handleChildExit(_ process: pid_t, status: WaitStatus? = nil) -> Bool {
         guard let index = processes.firstIndex(where: { $0.id == process }) else { return false }
         let kind = processes.remove(at: index).kind
-        if kind == .stack, status == .exited(code: StackProcessInterface.missingLibraryCode),
+        if kind == .stack, status == .exited(code: StackProcessConstants.missingLibraryCode),
             !hasReportedLibrary
         {
             hasReportedLibrary = true
             StandardStreams.printError(
-                "cannot load \(StackProcessInterface.library), which egress and the slirp datapath require; "
+                "cannot load \(StackProcessConstants.library), which egress and the slirp datapath require; "
                     + "as root: apt install libslirp0")
         }
         return true

@@ -39,7 +39,7 @@ struct SidecarSupervisor {
     private var restartAt: UInt64?
     /// When to stop waiting for the sidecar's protocol level and assume an early release; nil if not waiting.
     private var protocolLevelDeadline: UInt64?
-    /// The sidecar's `LaunchProtocolLevel`, or 0 until it has reported one.
+    /// The sidecar's `LaunchProtocolVersion`, or 0 until it has reported one.
     private var protocolLevel: UInt64 = 0
     private var retained = RetainedSockets()
 
@@ -106,7 +106,7 @@ struct SidecarSupervisor {
     mutating func setProtocolLevel(_ version: UInt64) {
         guard protocolLevel == 0, version > 0 else { return }
         protocolLevel = version
-        send(.speaks(LaunchProtocolLevel.own))
+        send(.speaks(LaunchProtocolVersion.own))
         if protocolLevelDeadline != nil { resendStateToSidecar() }
         startConnectAttemptQueue()
         startPacketQueue()
@@ -223,13 +223,13 @@ struct SidecarSupervisor {
     /// Sends a restarted sidecar the sockets retained from the previous sidecar, the network setup and the workload's process ID.
     private mutating func resendStateToSidecar() {
         protocolLevelDeadline = nil
-        if protocolLevel >= LaunchProtocolLevel.keeping { retained.forEachSocket { send(.kept($0), [$1]) } }
+        if protocolLevel >= LaunchProtocolVersion.keeping { retained.forEachSocket { send(.kept($0), [$1]) } }
         sendNetworkDescription()
         if let workload { send(.workload(processID: workload)) }
     }
 
     private mutating func startConnectAttemptQueue() {
-        guard protocolLevel >= LaunchProtocolLevel.keeping, network != nil,
+        guard protocolLevel >= LaunchProtocolVersion.keeping, network != nil,
             let dials = retained.dials.startQueueing(workloadAddress: 0)
         else {
             return
@@ -239,7 +239,7 @@ struct SidecarSupervisor {
 
     private mutating func startPacketQueue() {
         guard protocolLevel > 0 else { return }
-        guard protocolLevel >= LaunchProtocolLevel.judging else { return retained.packets.stopQueueing() }
+        guard protocolLevel >= LaunchProtocolVersion.judging else { return retained.packets.stopQueueing() }
         if let packets = retained.packets.startQueueing(workloadAddress: plan.ownAddress.v4) {
             send(.packets, [packets])
         }
@@ -258,17 +258,17 @@ struct SidecarSupervisor {
             guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
             let own = IPv4Address(number: plan.ownAddress.v4)
             arguments = [
-                StackProcessInterface.subcommand, network.message.datapath.rawValue, own.description,
+                StackProcessConstants.subcommand, network.message.datapath.rawValue, own.description,
             ]
             childDescriptors = [descriptors[0], tap]
             // Kill the old user-space network stack first, so that it can't re-enable the TAP device's offloads.
             children.killAll(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
-        case .scripts: arguments = [ScriptProcessInterface.subcommand]
-        case .http: arguments = [HTTPProcessInterface.subcommand]
+        case .scripts: arguments = [ScriptProcessConstants.subcommand]
+        case .http: arguments = [HTTPProcessConstants.subcommand]
         case .state:
-            arguments = [StateProcessInterface.subcommand]
-            Packet.send(StateProcessInterface.receipt, to: descriptors[0])
+            arguments = [StateProcessConstants.subcommand]
+            Packet.send(StateProcessConstants.receipt, to: descriptors[0])
         }
         let spawnPlan = SidecarChildSpawnPlan(
             command: [plan.sidecar] + arguments, descriptors: childDescriptors, variables: variables,
@@ -295,7 +295,7 @@ struct SidecarSupervisor {
     /// Asks the sidecar to notify the workload's clients that the program is stopping. Returns false if the sidecar isn't ready
     /// or doesn't support this.
     func announceShutdown() -> Bool {
-        guard isReady, control >= 0, protocolLevel >= LaunchProtocolLevel.leaving else { return false }
+        guard isReady, control >= 0, protocolLevel >= LaunchProtocolVersion.leaving else { return false }
         send(.leave)
         return true
     }
@@ -307,7 +307,7 @@ struct SidecarSupervisor {
 
     func requestFileRewrite() { if protocolLevel > 0 { send(.rewriteFiles) } }
 
-    func stopDraining() { if protocolLevel >= LaunchProtocolLevel.draining { send(.stopDraining) } }
+    func stopDraining() { if protocolLevel >= LaunchProtocolVersion.draining { send(.stopDraining) } }
 
     private func sendStartMessage() {
         send(

@@ -16,7 +16,7 @@ struct SystemdNotifyRelay {
     init(_ plan: NotifySocketPlan) throws(LaunchFailure) {
         manager = plan.manager
         socket = try checked(
-            Socket.bound(to: plan.relay, .datagrams, isBlocking: false) ?? -1,
+            Socket.makeBound(to: plan.relay, .datagrams, isBlocking: false) ?? -1,
             "cannot listen on \(plan.relay)"
         )
     }

@@ -16,7 +16,7 @@ struct WorkloadProcess {
 
     func run() -> Never {
         guard WorkloadProcess.awaitByte(mapped) else { _exit(ExitCode.ownFailure) }
-        LinuxSecurityModule.leaveUnconfinedProfile()
+        LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
         let transfer: FileTransfer? = plan.image?.transfer
         do throws(LaunchFailure) {
             if plan.identity.isKept {

@@ -79,7 +79,7 @@ enum DirectoryChecks {
     }
 
     private static func checkNode(_ paths: MeshPaths) -> Finding {
-        if let socket = Socket.connected(to: paths.topicsSocket, isBlocking: true) {
+        if let socket = Socket.makeConnected(to: paths.topicsSocket, isBlocking: true) {
             close(socket)
             return .ok("node", "runs")
         }

@@ -89,7 +89,7 @@ enum InstanceChecks {
     /// source address that they see.
     private static func checkSourceAddress(_ instance: Instance) -> [Finding] {
         guard instance.report["datapath"].text == "slirp",
-            FileStatus(instance.directory + "/" + InstanceAddressInfo.fileName) != nil
+            FileStatus(instance.directory + "/" + InstanceAddressAndDNSInfo.fileName) != nil
         else { return [] }
         return [
             .note(

@@ -126,9 +126,9 @@ enum NamespaceChecks {
                 subject, "cannot create a TAP device (\(errorText(code))), \(without)",
                 fix: HostPlatform.current.adviceForMissingModule("tun"))
         }
-        guard dlopen(StackProcessInterface.library, RTLD_LAZY) != nil else {
+        guard dlopen(StackProcessConstants.library, RTLD_LAZY) != nil else {
             return .note(
-                subject, "\(StackProcessInterface.library) can't be loaded, \(without)",
+                subject, "\(StackProcessConstants.library) can't be loaded, \(without)",
                 fix: "as root: apt install libslirp0")
         }
         guard status.permissions == 0o666 else {

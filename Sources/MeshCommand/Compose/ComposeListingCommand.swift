@@ -129,7 +129,7 @@ struct ComposeListingCommand {
             request.value(.format), fields: ["ID", "ContainerName", "Repository", "Tag", "Size"])
         let store = ImageStore(paths: request.paths)
         let records: [JSON] = all.compactMap { container in
-            guard let image = try? ImageName(parsing: container.image),
+            guard let image = try? ContainerImageName(parsing: container.image),
                 let digest = container.spec.images[image] ?? store.image(image)?.digest
             else { return nil }
             let (written, tag): (String, String) = (

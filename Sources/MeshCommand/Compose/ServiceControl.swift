@@ -173,8 +173,9 @@ struct ServiceControl {
         guard let which = request.value(.rmi) else { return "" }
         let store = ImageStore(paths: request.paths)
         let used = Set(StoredOrders.specs(in: request.paths).values.flatMap(\.imageNames))
-        let names: [ImageName] = services.filter { which == "all" || $0.hasUnnamedImage }.compactMap {
-            try? ImageName(parsing: $0.image)
+        let names: [ContainerImageName] = services.filter { which == "all" || $0.hasUnnamedImage }.compactMap
+        {
+            try? ContainerImageName(parsing: $0.image)
         }
         var lines: String = ""
         for name in names where !used.contains(name) {

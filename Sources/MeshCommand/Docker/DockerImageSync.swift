@@ -100,10 +100,10 @@ struct DockerImageSync {
 
     private func importNewerImages(for workloads: [AppliedWorkload]) throws {
         guard let project, let docker = DockerImageSync.dockerClient(request) else { return }
-        var seen: Set<ImageName> = []
+        var seen: Set<ContainerImageName> = []
         for workload in workloads {
             for service in workload.compose?.services ?? [] where service.pulling != .always {
-                guard let name = try? ImageName(parsing: service.configuration.image.name),
+                guard let name = try? ContainerImageName(parsing: service.configuration.image.name),
                     name.digest == nil, seen.insert(name).inserted
                 else { continue }
                 let tag: String = project.builtImageNames(of: service.service).first ?? name.shortName
@@ -131,7 +131,7 @@ struct DockerImageSync {
     }
 
     /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
-    func importBaseImage(_ name: ImageName) throws(CommandError) {
+    func importBaseImage(_ name: ContainerImageName) throws(CommandError) {
         guard name.digest == nil, let docker = DockerImageSync.dockerClient(request),
             let json = try? docker.inspectImage(name.shortName), let id = json["Id"].text
         else { return }
@@ -148,20 +148,23 @@ struct DockerImageSync {
         sighting.recordImageID(id, meshImage: own)
     }
 
-    private func importImage(_ id: String, called tag: String, as name: ImageName, from docker: DockerClient)
+    private func importImage(
+        _ id: String, called tag: String, as name: ContainerImageName, from docker: DockerClient
+    )
         throws
     {
         UserNotices.send("mesh: importing \(tag) from docker, which has a newer image\n")
         _ = try docker.importImage(id, as: name, in: store, replaces: true)
     }
 
-    private func warnAboutNewerImage(of tag: String, as name: ImageName, unusedBy user: String) {
+    private func warnAboutNewerImage(of tag: String, as name: ContainerImageName, unusedBy user: String) {
         UserNotices.send(
             "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
                 + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
     }
 
-    private func meshImageInfo(_ name: ImageName, of workload: WorkloadName) -> ImageComparisonInfo? {
+    private func meshImageInfo(_ name: ContainerImageName, of workload: WorkloadName) -> ImageComparisonInfo?
+    {
         if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
             return ImageComparisonInfo(image, request.paths)
         }

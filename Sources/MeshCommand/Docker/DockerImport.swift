@@ -184,7 +184,7 @@ struct DockerImport {
         var taken: [String: StoredImage] = [:]
         for workload in workloads {
             for service in workload.compose?.services ?? [] {
-                guard let name = try? ImageName(parsing: service.configuration.image.name),
+                guard let name = try? ContainerImageName(parsing: service.configuration.image.name),
                     name.digest == nil,
                     let id = try dockerImageID(of: service, named: name)
                 else { continue }
@@ -197,7 +197,8 @@ struct DockerImport {
         }
     }
 
-    private func dockerImageID(of service: ComposeWorkload, named name: ImageName) throws -> String? {
+    private func dockerImageID(of service: ComposeWorkload, named name: ContainerImageName) throws -> String?
+    {
         let tags: [String] = project.builtImageNames(of: service.service) + [name.shortName]
         return try containers.first { $0.service == service.service }?.image
             ?? tags.flatMap { try engine.docker.run(["images", "--quiet", "--no-trunc", $0]) }.first

@@ -12,7 +12,9 @@ enum DockerImageRefresh {
     static func refreshImages(for command: DockerCommandLine, _ paths: MeshPaths) throws {
         try loadIfOutdated(command.images, paths)
         for tag in command.removedImages {
-            guard let name = try? ImageName(parsing: tag), ImageStore(paths: paths).image(name) != nil else {
+            guard let name = try? ContainerImageName(parsing: tag),
+                ImageStore(paths: paths).image(name) != nil
+            else {
                 continue
             }
             UserNotices.send(
@@ -31,7 +33,7 @@ enum DockerImageRefresh {
 
     private static func loadIfOutdated(_ tags: [String], _ paths: MeshPaths) throws {
         for tag in tags {
-            guard let name = try? ImageName(parsing: tag), name.digest == nil,
+            guard let name = try? ContainerImageName(parsing: tag), name.digest == nil,
                 let stored = ImageStore(paths: paths).image(name),
                 let docker = try? DockerClient(unchecked: "docker"), let json = try docker.inspectImage(tag)
             else { continue }

@@ -82,7 +82,7 @@ struct StoppedInstanceFileCopier {
         // Pass the same image and mounts as for a normal start. Otherwise the launcher would reject the changes that it has saved
         // from the instance's file system.
         var ordered: WorkloadSpec = spec
-        ordered.pinImageDigests()
+        ordered.pinImagesToRecordedDigests()
         let variables: [String] = [
             mounts.environmentEntry, "\(MeshPaths.instanceNumberName)=\(slot.number)",
             "\(FileTransfer.variableName)=\(transfer.variableValue)",

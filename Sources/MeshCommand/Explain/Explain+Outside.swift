@@ -24,7 +24,7 @@ extension Explain {
                 explanation.addPublishedPortDecision(portIndex: index, of: own, at: Explain.now)
             }
         }
-        let sites: [Site] =
+        let sites: [WebsiteConfiguration] =
             port.protocol == .tcp ? StoredOrders.spec(of: callee, in: paths)?.placement.sites ?? [] : []
         var theirs: FlowParticipant? = ends.known.first { $0.end.configuration.workload == callee }
         if theirs == nil, !sites.isEmpty || request != nil { theirs = try elsewhere().first }
@@ -65,7 +65,7 @@ extension WorkloadConfiguration {
         -> Bool
     {
         guard publication.port.protocol == port.protocol else { return false }
-        if let way = forwardingTarget(of: publication) {
+        if let way = targetWorkloadAndPort(ofPublishedPort: publication) {
             return way.callee == callee && way.target == port.port
         }
         return workload == callee && publication.target == port.port

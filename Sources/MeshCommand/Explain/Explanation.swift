@@ -79,7 +79,7 @@ struct Explanation {
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
     /// allowed to call the workload.
     mutating func addSiteDecision(
-        _ site: Site, portIndex index: Int, of own: FlowParticipant, to callee: WorkloadName,
+        _ site: WebsiteConfiguration, portIndex index: Int, of own: FlowParticipant, to callee: WorkloadName,
         knownAs theirs: FlowParticipant?, _ port: ServicePort, at now: Now
     ) {
         let entry: Decision = DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)

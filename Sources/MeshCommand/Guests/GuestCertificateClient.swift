@@ -24,7 +24,7 @@ struct GuestCertificateClient {
     /// - Parameter others: the addresses to try after the token's.
     /// - Returns: the grant, with the newest trust bundle that the guest can verify, and the address that issued it.
     func requestCertificate(fallbackAddresses others: [JoinToken.Address]) throws(CommandError) -> (
-        grant: TrustGrant, address: JoinToken.Address
+        grant: IssuerCertificateGrant, address: JoinToken.Address
     ) {
         let secret: InvitationSecret = token.code.secret
         let request: [UInt8] = IssuerCertificateRequest(host: name, issuerKey: key.publicKey).signed(by: key)
@@ -55,9 +55,9 @@ struct GuestCertificateClient {
     }
 
     private func verifiedGrant(in answer: GuestAnswer, from address: JoinToken.Address) throws(CommandError)
-        -> TrustGrant
+        -> IssuerCertificateGrant
     {
-        let given: TrustGrant
+        let given: IssuerCertificateGrant
         switch answer.answer {
         case .refused(let reason): throw CommandError(refusal: reason)
         case .admitted(let grant, _, _): given = grant
@@ -88,7 +88,8 @@ struct GuestCertificateClient {
                 "it is for \(given.issuer.names.map(\.description).joined(separator: ", ")), and not for \(other)",
                 fix: "use a token from mesh invite --guests --may-run \(other)")
         }
-        let grant = TrustGrant(bundle: newest, discoveryKey: given.discoveryKey, issuer: given.issuer)
+        let grant = IssuerCertificateGrant(
+            bundle: newest, discoveryKey: given.discoveryKey, issuer: given.issuer)
         if let objection = grant.validationError(forIssuerKey: key.publicKey, at: .current()) {
             throw CommandError("the certificate from \(address) is invalid: \(objection)", fix: fix)
         }

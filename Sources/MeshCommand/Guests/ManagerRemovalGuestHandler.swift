@@ -176,7 +176,7 @@ struct ManagerRemovalGuestHandler {
         }
         let cut: [KnownGuest] = late.filter { guest in
             roster.isRootRemoved(guest.rootKeyID)
-                && !roster.isKeyStillCertified(guest.issuerKeyID, byRemovedRoot: guest.rootKeyID)
+                && !roster.isKeyKeptValid(guest.issuerKeyID, afterRemovalOfRoot: guest.rootKeyID)
         }
         if case let renewing = cut.filter(\.renewsAnywhere), !renewing.isEmpty {
             notes.append(

@@ -34,7 +34,7 @@ struct HostsAccept: Command {
         // Reload the node, so that it again offers the manager statements (signed changes to the set of managers) that its
         // neighbours sent.
         _ = try RunningNodeClient(options.directories.value)
-        var found: ManagerStatement?
+        var found: ManagerChangeStatement?
         _ = DomainManagers.waitForRoster(paths, seconds: 15) { roster in
             found = roster.managers.first { $0.confirmationCode == code }
             return found != nil

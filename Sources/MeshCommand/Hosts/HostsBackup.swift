@@ -149,7 +149,7 @@ struct HostsBackup: Command {
         let file = paths.nodeConfigurationFile
         return HostBackupHeader(
             made: KeyFiles.nowInWholeSeconds(),
-            identity: TrustGrant(bundle: files.bundle, discoveryKey: key, issuer: issuer),
+            identity: IssuerCertificateGrant(bundle: files.bundle, discoveryKey: key, issuer: issuer),
             endpoints: own?.endpoints ?? [],
             nodeFile: FileStatus(file) == nil
                 ? [] : try FileContent.read(file, atMost: Limits.configurationBytesMaximum),

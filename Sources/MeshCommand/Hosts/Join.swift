@@ -253,7 +253,7 @@ struct Join: Command {
 
 /// The outcome of a join, formatted as text or JSON.
 private struct JoinReport {
-    let grant: TrustGrant
+    let grant: IssuerCertificateGrant
     let inviter: String
     let address: JoinToken.Address
     let port: UInt16

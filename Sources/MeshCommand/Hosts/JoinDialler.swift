@@ -49,7 +49,7 @@ struct JoinDialler {
                 state = .over(.unknownName)
                 return
             }
-            socket = Socket.connected(to: endpoint, isBlocking: false) ?? -1
+            socket = Socket.makeConnected(to: endpoint, isBlocking: false) ?? -1
             state = socket >= 0 ? .connecting : .over(Attempt.failureReason(forErrno: errno))
         }
 

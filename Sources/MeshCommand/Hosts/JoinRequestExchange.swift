@@ -35,7 +35,7 @@ struct JoinRequestExchange {
 
     /// Validates and returns the inviter's grant. Throws unless it admits `key` to the domain that the token names.
     func validatedAdmission(token code: JoinToken, key: SigningPublicKey) throws(CommandError) -> (
-        grant: TrustGrant, inviter: String, manages: Bool
+        grant: IssuerCertificateGrant, inviter: String, manages: Bool
     ) {
         switch answer {
         case .refused(let reason): throw CommandError(refusal: reason)

@@ -57,7 +57,7 @@ struct ListeningPort {
     }
 
     private static func tryBind(_ endpoint: Endpoint) -> Int32 {
-        let socket = Socket.bound(to: endpoint, isBlocking: true) { Socket.set(.reuseAddress, on: $0) }
+        let socket = Socket.makeBound(to: endpoint, isBlocking: true) { Socket.set(.reuseAddress, on: $0) }
         guard let socket else { return errno }
         close(socket)
         return 0

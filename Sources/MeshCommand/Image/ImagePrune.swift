@@ -21,7 +21,7 @@ struct ImagePrune: Command {
         let needed = Set(
             StoredOrders.currentAndPreviousSpecs(in: paths).flatMap { $0.readConfiguration()?.images ?? [] }
                 .compactMap {
-                    (try? ImageName(parsing: $0.name))?.fullName
+                    (try? ContainerImageName(parsing: $0.name))?.fullName
                 })
         let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
         var outcomes = ImageOutcomes()

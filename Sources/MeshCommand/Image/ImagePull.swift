@@ -39,7 +39,7 @@ struct ImagePull: Command {
         throws
         -> ImageOutcomes
     {
-        let wanted: [ImageName] = try names.map(ImageArgument.parseImageName)
+        let wanted: [ContainerImageName] = try names.map(ImageArgument.parseImageName)
         let store = ImageStore(paths: paths)
         var outcomes = ImageOutcomes()
         for name in wanted {

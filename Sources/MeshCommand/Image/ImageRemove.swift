@@ -30,7 +30,7 @@ struct ImageRemove: Command {
     /// Returns the images that a name or a digest prefix refers to. A digest may match several names.
     static func matchingImages(_ text: String, in images: [StoredImage]) throws(CommandError) -> [StoredImage]
     {
-        let full = (try? ImageName(parsing: text))?.fullName
+        let full = (try? ContainerImageName(parsing: text))?.fullName
         if let image = images.first(where: { $0.name == full }) { return [image] }
         let hash = text.hasPrefix("sha256:") ? String(text.dropFirst(7)) : text
         let found = images.filter { hash.utf8.count >= 6 && $0.hash.hasPrefix(hash) }

@@ -73,7 +73,7 @@ private struct WorkloadImageUpdater {
     let isOnce: Bool
     private let directories: MeshDirectories
     /// The latest image for each tag. Each tag is queried only once, so that all its workloads get the same image.
-    private var newest: [ImageName: Result<StoredImage, CommandError>] = [:]
+    private var newest: [ContainerImageName: Result<StoredImage, CommandError>] = [:]
 
     init(hosts: DomainHosts, isOnce: Bool, _ directories: MeshDirectories) {
         self.directories = directories
@@ -164,7 +164,7 @@ private struct WorkloadImageUpdater {
         }
         spec.images = digests
         spec.statedLaunchVersion = nil
-        spec.pinImageDigests()
+        spec.pinImagesToRecordedDigests()
         return spec
     }
 

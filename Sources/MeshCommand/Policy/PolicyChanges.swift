@@ -75,7 +75,7 @@ struct PolicyChanges {
     /// The proposed policy, compiled for evaluation. The policy isn't signed yet, so the domain's id is used in place of the
     /// policy's hash.
     var compiled: CompiledPolicy {
-        let head = PolicyHead(epoch: next.epoch, hash: next.trustDomain.bytes)
+        let head = PolicyEpochAndHash(epoch: next.epoch, hash: next.trustDomain.bytes)
         return CompiledPolicy(next, head: head ?? .initial(of: next.trustDomain))
     }
 

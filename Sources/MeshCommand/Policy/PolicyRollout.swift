@@ -72,7 +72,7 @@ struct PolicyRollout {
 
     /// Counts the flows that the policy closed. A flow that is reported with its id counts once, even if both ends are local.
     /// Flows that a sidecar reports as a count, without ids, are added to the total.
-    private static func countCutFlows(_ instances: [Instance], by head: PolicyHead) -> Int {
+    private static func countCutFlows(_ instances: [Instance], by head: PolicyEpochAndHash) -> Int {
         var ids: Set<String> = []
         var others = 0
         for change in instances.map({ $0.report["policy"]["change"] })

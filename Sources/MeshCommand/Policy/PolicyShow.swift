@@ -93,11 +93,11 @@ extension PolicyLock {
 
 extension Instance {
     /// The version (epoch and hash) of the policy that the instance's sidecar enforces, or nil if it reports none.
-    var policyHead: PolicyHead? {
+    var policyHead: PolicyEpochAndHash? {
         let head = report["policy_head"]
         guard let epoch = head["epoch"].integer.flatMap({ UInt64(exactly: $0) }),
             let hash = head["hash"].text.flatMap({ [UInt8](hex: $0) })
         else { return nil }
-        return PolicyHead(epoch: epoch, hash: hash)
+        return PolicyEpochAndHash(epoch: epoch, hash: hash)
     }
 }

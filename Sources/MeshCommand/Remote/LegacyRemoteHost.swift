@@ -83,8 +83,11 @@ struct LegacyRemoteHost {
         let chosen: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
         let names = Set(chosen.map(\.spec.workload.description))
         let servers = Set(
-            chosen.filter { $0.configuration.looksLikeServer($0.spec.placement) && !$0.spec.schedule.isSet }
-                .map(\.spec.workload.description))
+            chosen.filter {
+                $0.configuration.hasHealthChecksPortsOrSites(placement: $0.spec.placement)
+                    && !$0.spec.schedule.isSet
+            }
+            .map(\.spec.workload.description))
         while true {
             var isStarting: Bool = false
             for row in try instanceStatuses() {

@@ -70,7 +70,9 @@ struct RemoteProjectRequest {
     func sendLegacyRequest() throws -> Int32 {
         let ssh = ChildProcess(
             host.commandLine(ofMesh: [ReceivedCommand.earlierSubcommand], options: ["-T", "-C"]))
-        guard let (process, input) = ssh.spawn(piping: STDIN_FILENO) else { throw SSHHost.startFailure }
+        guard let (process, input) = ssh.spawnWithPipe(onStandardStream: STDIN_FILENO) else {
+            throw SSHHost.startFailure
+        }
         var sent: Result<Void, any Error>?
         SSHHost.writeAndClose(input) { sent = write([], to: $0) }
         let code: Int32 = host.exitCode(ofProcess: process)

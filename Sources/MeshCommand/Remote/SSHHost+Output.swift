@@ -36,7 +36,7 @@ extension SSHHost {
         let started: (process: pid_t, pipe: Int32)? = ChildProcess(
             words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]
         )
-        .spawn(piping: STDIN_FILENO)
+        .spawnWithPipe(onStandardStream: STDIN_FILENO)
         close(ends[1])
         guard let (process, input) = started else { throw SSHHost.startFailure }
         guard SSHHost.skipToMarker(ends[0]) else {

@@ -127,7 +127,7 @@ struct PreparedRun {
         }
         if isSent, !spec.images.isEmpty {
             setenv(MeshPaths.orderedImageName, spec.images.text, 1)
-        } else if let image = try? ImageName(parsing: configuration.image.name),
+        } else if let image = try? ContainerImageName(parsing: configuration.image.name),
             let digest = ImageStore(paths: paths).dockerImportedImage(image, for: run.name)?.digest
         {
             var digests = ImageDigests()

@@ -182,8 +182,8 @@ extension AppliedFiles {
             guard !members.isEmpty,
                 let index = members.firstIndex(where: { names.contains($0.service) }) ?? (isFirst ? 0 : nil)
             else { continue }
-            workload.configuration = workload.configuration.withOnlyProgram(
-                workload.configuration.programs[index])
+            workload.configuration = workload.configuration.singleProgramConfiguration(
+                for: workload.configuration.programs[index])
             return workload
         }
         return nil

@@ -179,7 +179,7 @@ struct FileCopy {
     private static func start(_ child: ChildProcess, piping stream: Int32) throws(CommandError) -> (
         process: pid_t, pipe: Int32
     ) {
-        guard let started = child.spawn(piping: stream) else {
+        guard let started = child.spawnWithPipe(onStandardStream: stream) else {
             throw CommandError("cannot start tar or mesh: \(errorText(errno))", fix: "install tar")
         }
         return started

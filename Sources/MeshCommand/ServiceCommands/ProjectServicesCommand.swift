@@ -73,7 +73,8 @@ final class ProjectServicesCommand: ProjectSource {
             )
             .filter { $0.pulling != .never }.map(\.configuration.image.name)
         ).subtracting(unnamed.union([""])).filter {
-            request.value(.policy) != "missing" || (try? ImageName(parsing: $0)).flatMap(store.image) == nil
+            request.value(.policy) != "missing"
+                || (try? ContainerImageName(parsing: $0)).flatMap(store.image) == nil
         }
         guard !request.has(.diff) else {
             return CommandOutput(text: wanted.sorted().map { "dry run: pull \($0)\n" }.joined())

@@ -34,7 +34,7 @@ struct SiteList: Command {
         var members: [JSON] = []
         for row in rows {
             let issuer =
-                switch row.route.site.certificateSource(forName: row.name) {
+                switch row.route.site.tlsCertificateSource(forHostName: row.name) {
                 case .none: "none"
                 case .files: "files"
                 case .own: "own"

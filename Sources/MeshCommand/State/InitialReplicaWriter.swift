@@ -71,8 +71,8 @@ extension StateGroupID {
         guard let bundle = try? TrustBundle(canonical: bytes),
             let group = StateGroupID(
                 kind == .strong
-                    ? ReplicaGroupID.strong(of: workload, in: bundle.id)
-                    : ReplicaGroupID.eventual(of: workload, in: bundle.id))
+                    ? ReplicaGroupID.forStrongState(of: workload, in: bundle.id)
+                    : ReplicaGroupID.forEventualState(of: workload, in: bundle.id))
         else {
             throw CommandError("\(paths.trustBundleFile) isn't a trust bundle", fix: "see `mesh trust show`")
         }

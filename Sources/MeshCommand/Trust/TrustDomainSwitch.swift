@@ -57,7 +57,7 @@ enum TrustDomainSwitch {
     ///
     /// - Parameter secret: the issuer's private key.
     static func installGrant(
-        _ given: TrustGrant, issuerKey secret: SecretBytes, _ paths: MeshPaths
+        _ given: IssuerCertificateGrant, issuerKey secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) {
         try KeyFiles.makeDirectory(paths.state)
         try KeyFiles.makeDirectory(paths.issuerDirectory)

@@ -28,8 +28,8 @@ struct TrustInstall: Command {
         let paths = options.directories.paths
         let bytes = try FileContent.read(grant, atMost: Limits.trustGrantBytesMaximum + 1)
         if let bundle = try? TrustBundle(canonical: bytes) { return try installTrustBundle(bundle, paths) }
-        let given: TrustGrant
-        do { given = try TrustGrant(canonical: bytes) } catch {
+        let given: IssuerCertificateGrant
+        do { given = try IssuerCertificateGrant(canonical: bytes) } catch {
             throw CommandError(
                 "\(grant) isn't a trust grant (a host's signed certificate file): \(error)",
                 fix: "create it with mesh trust sign")
@@ -64,7 +64,7 @@ struct TrustInstall: Command {
 
     /// Installs a new issuer certificate of this host's domain. The node and workloads keep running.
     private func renewIssuer(
-        _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
+        _ given: IssuerCertificateGrant, _ secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
         let current = try TrustFiles(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
@@ -87,7 +87,8 @@ struct TrustInstall: Command {
             return answer
         }
         if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
-        let given = TrustGrant(bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
+        let given = IssuerCertificateGrant(
+            bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
         try TrustLock.withLock(paths) { () throws(CommandError) in
             try TrustDomainSwitch.installGrant(given, issuerKey: secret, paths)
         }

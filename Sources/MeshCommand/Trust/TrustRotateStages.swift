@@ -41,7 +41,7 @@ struct TrustRotateAdd: Command {
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.randomSerial())
             following = try bundle.nextBundle(
-                foundingRoots: bundle.roster.founding + [try contents.signed(by: key)])
+                replacingFoundingRootsWith: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
@@ -153,7 +153,7 @@ struct TrustRotateRemove: Command {
         // the rotation's previous stage.
         if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
-        do { following = try bundle.nextBundle(foundingRoots: [newest]) } catch {
+        do { following = try bundle.nextBundle(replacingFoundingRootsWith: [newest]) } catch {
             throw CommandError(
                 "cannot create the new trust bundle: \(error)", fix: "restore the directory from a backup")
         }

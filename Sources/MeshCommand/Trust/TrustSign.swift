@@ -43,7 +43,7 @@ struct TrustSign: Command {
                 fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
-        if let spec = try? OperatingKeyRequest(canonical: bytes) {
+        if let spec = try? PolicyOrOperatorKeyRequest(canonical: bytes) {
             return try signKeyRequest(spec, bundle, key)
         }
         let spec: IssuerCertificateRequest
@@ -64,7 +64,7 @@ struct TrustSign: Command {
             let discoveryKey = DiscoveryKey(
                 try KeyFiles.readKey(root.discoveryKeyFile).withUnsafeBytes { Array($0) })
         else { throw CommandError("\(root.discoveryKeyFile) isn't a key", fix: "restore the directory") }
-        let grant = TrustGrant(
+        let grant = IssuerCertificateGrant(
             bundle: bundle, discoveryKey: discoveryKey, issuer: try contents.signed(by: key))
         try KeyFiles.create(out, grant.encoded())
         if json {
@@ -85,7 +85,7 @@ struct TrustSign: Command {
     }
 
     private func signKeyRequest(
-        _ spec: OperatingKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
+        _ spec: PolicyOrOperatorKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
     ) throws -> CommandOutput {
         guard spec.domain == bundle.id else {
             throw CommandError(

@@ -5,7 +5,7 @@ extension PlacementOrder {
     package var outline: PlacementOrder {
         guard case .run(let spec, let isStopped, let turn) = subject else { return self }
         var outline = self
-        outline.subject = .run(spec.publicOutline(version: version), isStopped: isStopped, turn: turn)
+        outline.subject = .run(spec.unencryptedOutline(version: version), isStopped: isStopped, turn: turn)
         return outline
     }
 }

@@ -166,7 +166,7 @@ extension PlacementOrder {
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
-        var fields = VersionedFields()
+        var fields = VersionedCBORFields()
         fields.known[FieldKey.domain] = domain.map { .bytes($0.bytes) }
         fields.known[FieldKey.issuedAt] = issuedAt.item
         fields.known[FieldKey.subject] = subject.item
@@ -273,7 +273,7 @@ extension PlacementOrder {
     private init(body: [UInt8]) throws(CBORError) {
         let fields: CBORFields
         do {
-            fields = try VersionedFields(
+            fields = try VersionedCBORFields(
                 canonical: body, of: "placement order", keys: FieldKey.domain...FieldKey.subject,
                 later: [
                     FieldKey.origin, FieldKey.isPause, FieldKey.hostKeyID, FieldKey.hostRun,

@@ -275,7 +275,7 @@ extension ManagedWorkload {
         fields[1] = .text(workload.name)
         fields[2] = .text(source)
         fields[3] = .text(state.rawValue)
-        fields[4] = .bitPattern(process)
+        fields[4] = .unsignedBitPattern(of: process)
         fields[5] = .unsigned(duration.nanoseconds)
         fields[6] = .unsigned(restarts)
         fields[7] = .text(lastEnd)

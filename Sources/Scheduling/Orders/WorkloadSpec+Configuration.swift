@@ -17,7 +17,8 @@ extension WorkloadSpec {
         schedule = configuration.schedule
         checks = configuration.programs.compactMap { ProgramHealthChecks($0) }
         job.isDeclared =
-            configuration.restart == .never && !configuration.looksLikeServer(configuration.placement)
+            configuration.restart == .never
+            && !configuration.hasHealthChecksPortsOrSites(placement: configuration.placement)
         keepsLog = configuration.log == nil
     }
 
@@ -56,7 +57,7 @@ extension WorkloadSpec {
         launch.environment += configuration.httpProgramPorts.sorted().map { "\($0)/http" }
         launch.environment += projectDirectories.map(\.digest)
         launch.environment += runsAsProcessOne ? [MeshPaths.processOneName] : []
-        if let first = addressInfo(ofInstance: 0, on: "host") {
+        if let first = instanceAddressInfo(forSlot: 0, on: "host") {
             launch.environment.append(first.encoded.hex)
         }
         return launch.versionHash(restartCount: schedule.isSet ? 1 : 0)

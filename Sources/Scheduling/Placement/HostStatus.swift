@@ -158,7 +158,7 @@ extension HostStatus {
     }
 
     package func encoded() -> [UInt8] {
-        var fields = VersionedFields()
+        var fields = VersionedCBORFields()
         fields.known[FieldKey.host] = .text(host)
         fields.known[FieldKey.begun] = .unsigned(begun)
         fields.known[FieldKey.number] = .unsigned(number)
@@ -197,8 +197,8 @@ extension HostStatus {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
-        let fields = try VersionedFields(
+    package init(canonical bytes: [UInt8]) throws(VersionedCBORFields.DecodingFailure) {
+        let fields = try VersionedCBORFields(
             canonical: bytes, of: "host status", keys: FieldKey.host...FieldKey.refusals,
             later: Details.keys.union([FieldKey.counts, FieldKey.setbacks])
         ).known
@@ -240,7 +240,7 @@ extension HostStatus {
             counts[try row.workloadName(0)] = try DesiredInstanceCount(
                 number: row.unsigned(2), reason: row.text(3))
         }
-        setbacks = fields.parsableElements(FieldKey.setbacks, as: OrderProblemReport.init)
+        setbacks = fields.arrayElementsSkippingInvalid(FieldKey.setbacks, as: OrderProblemReport.init)
         details = try Details(fields)
     }
 }

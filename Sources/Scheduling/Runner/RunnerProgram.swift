@@ -34,7 +34,7 @@ package enum RunnerProgram {
     ///   file instead of the waiting parent's stderr.
     private static func runRunner(readyPipe ready: Int32?) -> Int32 {
         // Leave the security profile inherited from `mesh`, because the runner would otherwise pass it on to its preparation steps.
-        LinuxSecurityModule.leaveUnconfinedProfile()
+        LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
         // Never use /run/user, because it is removed when the user's last session ends.
         let paths = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { _ in false })
         do throws(RunnerFailure) {

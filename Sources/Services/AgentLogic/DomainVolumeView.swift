@@ -244,7 +244,7 @@ extension PlacementOrder.Subject {
         var data = spec.placement.data
         data.leaseOrigin = last?.placement.data.leaseOrigin ?? data.leaseOrigin
         if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
-            data.leaseOrigin = TakeoverLeaseIdentity(host: spec.placement.home, time: now)
+            data.leaseOrigin = TakeoverLeaseID(host: spec.placement.home, time: now)
         }
         if data.leaseOrigin != nil, let last, last.placement.home != spec.placement.home {
             data.epoch = max(data.epoch, last.placement.data.epoch + 1)

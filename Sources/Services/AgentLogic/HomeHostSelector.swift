@@ -71,7 +71,7 @@ package struct HomeHostSelector {
         var specs: [WorkloadSpec] = versions.map(\.earlier)
         var works: [PlacedWorkloadList.PlacedWorkload] = view.list.works
         for (index, later) in versions.map(\.later).enumerated() {
-            specs[index].inheritMountRoles(from: later)
+            specs[index].copyMissingMountRoles(fromNewerSpec: later)
             var work = PlacedWorkloadList.PlacedWorkload(later.workload)
             (work.placement, work.volumes) = (later.placement, later.volumes)
             works = works.filter { $0.workload != later.workload } + [work]

@@ -88,7 +88,7 @@ package struct SiteController {
     /// Records that the web server has loaded this plan. Requests that are already open finish under the previous plan.
     ///
     /// - Returns: the backend ports whose connections must be closed, because the new plan may no longer allow some of the clients.
-    package mutating func recordLoadedPlan(_ plan: SitePlan) -> [WorkloadConfiguration.CallRule] {
+    package mutating func recordLoadedPlan(_ plan: SitePlan) -> [WorkloadConfiguration.OutboundAccessRule] {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
         let fresh: [SitePlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
@@ -97,7 +97,8 @@ package struct SiteController {
                 && former.site.names.contains { name in
                     let stays: Bool = plan.byName[name, default: []].contains {
                         $0.call == former.call
-                            && $0.site.addressClaim(forName: name) == former.site.addressClaim(forName: name)
+                            && $0.site.claimOnSiteAddress(name: name)
+                                == former.site.claimOnSiteAddress(name: name)
                             && $0.site.admitsAllClients(of: former.site)
                     }
                     // Consider only new routes of the same project as `former`. An access restriction in another project is no
@@ -117,14 +118,14 @@ package struct SiteController {
     private func hadExactRoute(_ route: SitePlan.Route, as name: String) -> Bool {
         loaded.contains {
             $0.site.names.contains(name)
-                && $0.site.addressClaim(forName: name) == route.site.addressClaim(forName: name)
+                && $0.site.claimOnSiteAddress(name: name) == route.site.claimOnSiteAddress(name: name)
         }
     }
 }
 
-extension Site {
+extension WebsiteConfiguration {
     /// Returns whether this site admits every client that `other` admits.
-    fileprivate func admitsAllClients(of other: Site) -> Bool {
+    fileprivate func admitsAllClients(of other: WebsiteConfiguration) -> Bool {
         func allowListCovers<Entry: Hashable>(_ own: [Entry], _ others: [Entry]) -> Bool {
             own.isEmpty || !others.isEmpty && Set(own).isSuperset(of: others)
         }

@@ -10,13 +10,16 @@ package struct SitePlan {
     package struct Route {
         package let workload: WorkloadName
         package let scope: OrderScope
-        package var site: Site
+        package var site: WebsiteConfiguration
 
         /// The time at which the deployment order claimed each of its host names and ports. Nil for a route that isn't applied
         /// yet, which counts as the newest.
         package var claims: [UInt64: UInt64]?
 
-        package init(workload: WorkloadName, scope: OrderScope, site: Site, claims: [UInt64: UInt64]? = nil) {
+        package init(
+            workload: WorkloadName, scope: OrderScope, site: WebsiteConfiguration,
+            claims: [UInt64: UInt64]? = nil
+        ) {
             self.workload = workload
             self.scope = scope
             self.site = site
@@ -36,14 +39,14 @@ package struct SitePlan {
             String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
         }
 
-        func claimTime(of claim: IngressClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
+        func claimTime(of claim: PortOrSiteClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
         /// This route split into parts, each with the host names that were claimed at the same time. A name's time is the latest
         /// claim of that name or of the site's ports, because changing the ports counts as a new claim.
         fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { claimTime(of: .sitePort($0)) }.max() ?? 0
             return Dictionary(grouping: site.names) {
-                max(ports, claimTime(of: site.addressClaim(forName: $0)))
+                max(ports, claimTime(of: site.claimOnSiteAddress(name: $0)))
             }
             .map {
                 time, names in
@@ -53,9 +56,11 @@ package struct SitePlan {
             }
         }
 
-        package var call: WorkloadConfiguration.CallRule { .init(target: workload, port: site.port ?? 80) }
-        package var login: WorkloadConfiguration.CallRule? {
-            site.loginProxyCall(inNamespace: workload.namespace)
+        package var call: WorkloadConfiguration.OutboundAccessRule {
+            .init(target: workload, port: site.port ?? 80)
+        }
+        package var login: WorkloadConfiguration.OutboundAccessRule? {
+            site.callRuleForLoginProxy(defaultNamespace: workload.namespace)
         }
         package var isPlainHTTP: Bool { site.authority == "none" }
 
@@ -72,7 +77,7 @@ package struct SitePlan {
     /// A route that is omitted because it conflicts with an earlier one.
     package struct Conflict {
         package let workload: WorkloadName
-        package let site: Site
+        package let site: WebsiteConfiguration
         package let other: WorkloadName
         package let failure: ConfigurationError
     }
@@ -97,7 +102,7 @@ package struct SitePlan {
                 CBOR.array(routes.flatMap { [.text($0.workload.description), $0.site.item] }).shortHash
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
-        var calls: Set<WorkloadConfiguration.CallRule> = []
+        var calls: Set<WorkloadConfiguration.OutboundAccessRule> = []
         // In a conflict, the route that claimed the name or port first wins. Routes with equal claim times keep their original order.
         let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(
             \.splitByClaimTime)
@@ -153,7 +158,7 @@ package struct SitePlan {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
-                other.site.addressClaim(forName: name) == route.site.addressClaim(forName: name)
+                other.site.claimOnSiteAddress(name: name) == route.site.claimOnSiteAddress(name: name)
                     && (other.workload != route.workload
                         || other.site.hasAccessControl && !route.site.deniesAllClients)
             }
@@ -163,14 +168,15 @@ package struct SitePlan {
 
     private mutating func acceptOrRecordConflict(_ route: Route, as name: String) -> Bool {
         for other in byName[name] ?? [] {
-            if other.site.addressClaim(forName: name) == route.site.addressClaim(forName: name) {
+            if other.site.claimOnSiteAddress(name: name) == route.site.claimOnSiteAddress(name: name) {
                 recordConflict(
                     route, other.workload, "\(name)\(route.site.path) is already a site of \(other.workload)",
                     fix: "choose another name or path, or remove the site from that workload")
                 return false
             }
             if other.ports != route.ports
-                || other.site.certificateSource(forName: name) != route.site.certificateSource(forName: name)
+                || other.site.tlsCertificateSource(forHostName: name)
+                    != route.site.tlsCertificateSource(forHostName: name)
             {
                 recordConflict(
                     route, other.workload,
@@ -190,8 +196,8 @@ package struct SitePlan {
             ))
     }
 
-    package func certificateSource(for name: String) -> Site.CertificateSource {
-        byName[name]?.first?.site.certificateSource(forName: name) ?? .none
+    package func certificateSource(for name: String) -> WebsiteConfiguration.CertificateSource {
+        byName[name]?.first?.site.tlsCertificateSource(forHostName: name) ?? .none
     }
 
     /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.

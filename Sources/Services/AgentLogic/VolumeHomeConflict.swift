@@ -25,7 +25,8 @@ package struct VolumeHomeConflict: Equatable, Sendable {
         }
         // Ignore generated volumes, because mesh writes the same content into them on each host.
         return users.filter { volume, homes in
-            homes.count > 1 && !GeneratedVolume.isGeneratedName(String(volume.drop { $0 != "/" }.dropFirst()))
+            homes.count > 1
+                && !GeneratedVolumeNaming.isGeneratedName(String(volume.drop { $0 != "/" }.dropFirst()))
         }
         .map { VolumeHomeConflict(volume: $0.key, users: $0.value) }.sorted { $0.volume < $1.volume }
     }

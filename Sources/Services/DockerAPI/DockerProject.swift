@@ -159,13 +159,13 @@ struct DockerProject {
             return container
         }
         if let addresses, !container.address.isEmpty,
-            let own = spec.addressInfo(ofInstance: container.slot.number, on: container.host ?? ownHost)
+            let own = spec.instanceAddressInfo(forSlot: container.slot.number, on: container.host ?? ownHost)
         {
             let address: UInt32 = VirtualAddressTable.preferredAddress(
                 name, instance: own.tag, domain: addresses.domain, in: addresses.range)
             container.address = "\(IPAddress(v4: address))"
         }
-        let imageName = try? ImageName(parsing: config.image.name)
+        let imageName = try? ContainerImageName(parsing: config.image.name)
         let image = imageName.flatMap { ImageStore(paths: paths).image($0) }
         if spec.health == nil, container.host != nil { container.health = nil }
         container.image = config.image.name

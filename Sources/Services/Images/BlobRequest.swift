@@ -29,7 +29,7 @@ struct BlobRequest: Equatable {
         guard let (method, target) = message.request else { throw .malformed }
         guard ["GET", "HEAD"].contains(method) else { throw .unsupported }
         isHead = method == "HEAD"
-        guard target.hasPrefix("/blobs/"), ImageName.isDigest("sha256:\(target.dropFirst(7))") else {
+        guard target.hasPrefix("/blobs/"), ContainerImageName.isDigest("sha256:\(target.dropFirst(7))") else {
             throw .unknown
         }
         hash = String(target.dropFirst(7))
@@ -54,7 +54,7 @@ struct BlobRequest: Equatable {
     /// Decodes the sandboxed parser's result. The hash is validated again, because it is used as a file name.
     init(item: CBOR) throws(Refusal) {
         guard let fields = try? CBORFields(array: item, count: 3), let hash = fields[0]?.asText,
-            ImageName.isDigest("sha256:\(hash)"), let start = fields[2]?.asUnsigned
+            ContainerImageName.isDigest("sha256:\(hash)"), let start = fields[2]?.asUnsigned
         else { throw item.asText.flatMap(Refusal.init) ?? .malformed }
         self.hash = hash
         self.start = start

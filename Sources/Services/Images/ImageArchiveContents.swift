@@ -11,7 +11,7 @@ package struct ImageArchiveContents {
     package struct Image {
         package let source: ImageSource
         /// The image's name according to the file, if it has one.
-        package let name: ImageName?
+        package let name: ContainerImageName?
     }
 
     package private(set) var images: [Image] = []
@@ -85,7 +85,7 @@ package struct ImageArchiveContents {
                 let tag = entries[index]["RepoTags"].list.first?.text
                 return Image(
                     source: source("docker-archive:\(link):@\(index)"),
-                    name: tag.flatMap { try? ImageName(parsing: $0) })
+                    name: tag.flatMap { try? ContainerImageName(parsing: $0) })
             }
         }
         if let index = names.first(where: { ["index.json", "./index.json"].contains($0) }) {
@@ -94,7 +94,7 @@ package struct ImageArchiveContents {
         }
         let file = title.split(separator: "/").last.map(String.init) ?? title
         let stem = String(file.prefix { $0 != "." }).lowercased()
-        return [Image(source: source("tarball:\(link)"), name: try? ImageName(parsing: stem))]
+        return [Image(source: source("tarball:\(link)"), name: try? ContainerImageName(parsing: stem))]
     }
 
     private func findImagesInDirectory(_ title: String) throws(CommandError) -> [Image] {
@@ -124,7 +124,8 @@ package struct ImageArchiveContents {
             let whole = notes["io.containerd.image.name"].text ?? tag.flatMap { $0.contains("/") ? $0 : nil }
             let behind = manifests.count > 1 ? tag.map { ":\($0)" } ?? "" : ""
             return Image(
-                source: source(location + behind), name: whole.flatMap { try? ImageName(parsing: $0) })
+                source: source(location + behind),
+                name: whole.flatMap { try? ContainerImageName(parsing: $0) })
         }
     }
 }

@@ -2,8 +2,8 @@ import HostSupport
 import Workloads
 
 package enum ImageArgument {
-    package static func parseImageName(_ text: String) throws(CommandError) -> ImageName {
-        do throws(ConfigurationError) { return try ImageName(parsing: text) } catch {
+    package static func parseImageName(_ text: String) throws(CommandError) -> ContainerImageName {
+        do throws(ConfigurationError) { return try ContainerImageName(parsing: text) } catch {
             throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
     }

@@ -13,11 +13,12 @@ package struct ImageMetadata {
     /// Reads the image that has the tag `image` in an OCI layout.
     package init(in layout: String) throws(CommandError) {
         let index = try ImageMetadata.readJSON(layout + "/index.json")
-        guard let digest = index["manifests"].list.first?["digest"].text, ImageName.isDigest(digest) else {
+        guard let digest = index["manifests"].list.first?["digest"].text, ContainerImageName.isDigest(digest)
+        else {
             throw CommandError("\(layout) has no image", fix: "pull it again")
         }
         let manifest = try ImageMetadata.readJSON(ImageMetadata.blobPath(digest, in: layout))
-        guard let config = manifest["config"]["digest"].text, ImageName.isDigest(config) else {
+        guard let config = manifest["config"]["digest"].text, ContainerImageName.isDigest(config) else {
             throw CommandError("the image \(digest) has no configuration", fix: "build it with another tool")
         }
         self.digest = digest
@@ -29,12 +30,13 @@ package struct ImageMetadata {
     /// Returns the digests of all blobs that a layout's images need.
     package static func blobDigests(in layout: String) -> [String] {
         guard let index = try? readJSON(layout + "/index.json") else { return [] }
-        return index["manifests"].list.compactMap { $0["digest"].text }.filter(ImageName.isDigest).flatMap {
-            digest -> [String] in
-            guard let manifest = try? readJSON(blobPath(digest, in: layout)) else { return [digest] }
-            return [digest]
-                + ([manifest["config"]] + manifest["layers"].list).compactMap { $0["digest"].text }
-        }
+        return index["manifests"].list.compactMap { $0["digest"].text }.filter(ContainerImageName.isDigest)
+            .flatMap {
+                digest -> [String] in
+                guard let manifest = try? readJSON(blobPath(digest, in: layout)) else { return [digest] }
+                return [digest]
+                    + ([manifest["config"]] + manifest["layers"].list).compactMap { $0["digest"].text }
+            }
     }
 
     static func blobPath(_ digest: String, in layout: String) -> String {
@@ -59,7 +61,7 @@ package struct ImageMetadata {
     /// Returns the record that mesh stores for the image.
     ///
     /// - Parameter original: the image's configuration before it was converted to OCI, if it was converted.
-    func storedImage(as name: ImageName, original: JSON) -> StoredImage {
+    func storedImage(as name: ContainerImageName, original: JSON) -> StoredImage {
         var stored = StoredImage(name: name.fullName, digest: digest)
         let config = configuration["config"]
         func stringsWithoutNUL(_ value: JSON) -> [String] {

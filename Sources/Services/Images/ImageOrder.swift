@@ -13,7 +13,8 @@ extension ImageStore {
     ///
     /// - Parameter ordered: the digests from a deployment order; by default those in the launcher's environment.
     package func fetchFromAnySource(
-        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, ordered: ImageDigests? = nil
+        _ source: ImageSource, as name: ContainerImageName, login: RegistryLogin? = nil,
+        ordered: ImageDigests? = nil
     ) throws(CommandError) -> StoredImage {
         var others = source
         var why = ""
@@ -38,7 +39,7 @@ extension ImageStore {
 
     /// Fetches the image with the digest that a deployment specifies. The image comes from another host, or from its registry,
     /// where it is requested by the digest of its multi-platform index.
-    func fetchImage(digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
+    func fetchImage(digest: String, as name: ContainerImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: MultiPlatformImageInfo? = origin(of: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
@@ -60,7 +61,7 @@ extension ImageStore {
 
     /// Looks up the image's registry origin in the stored deployment orders. The image itself can't be used for this, because an
     /// image that came from another host has no local record of its origin.
-    package func origin(of digest: String, named name: ImageName) -> MultiPlatformImageInfo? {
+    package func origin(of digest: String, named name: ContainerImageName) -> MultiPlatformImageInfo? {
         StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
             $0.imageOrigins[name.fullName]
         }.first
@@ -69,7 +70,7 @@ extension ImageStore {
 
 extension PeerImageFetcher {
     /// Returns the digest that a stored deployment uses for the image `name`, or nil if no deployment uses that image.
-    static func deployedDigest(_ name: ImageName, _ paths: MeshPaths) -> String? {
+    static func deployedDigest(_ name: ContainerImageName, _ paths: MeshPaths) -> String? {
         StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
             .first
     }

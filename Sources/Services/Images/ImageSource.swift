@@ -29,7 +29,7 @@ package struct ImageSource {
     /// Creates a source for an image in a registry.
     ///
     /// - Parameter index: the digest of the image version to fetch, regardless of where the tag points now.
-    package init(of name: ImageName, index: String? = nil) {
+    package init(of name: ContainerImageName, index: String? = nil) {
         reference =
             "docker://" + (index.map { "\(name.registry)/\(name.repository)@\($0)" } ?? name.reference)
         title = name.shortName
@@ -47,7 +47,7 @@ package struct ImageSource {
     /// Resolves the tag to a digest at the registry. All further requests use that digest, because the tag may move meanwhile.
     ///
     /// - Returns: nil unless the source is a registry that has the image in a format with stable digests.
-    mutating func resolveTagToDigest(_ name: ImageName) throws(CommandError) -> (
+    mutating func resolveTagToDigest(_ name: ContainerImageName) throws(CommandError) -> (
         index: String, platforms: [String]
     )? {
         guard domain == nil, registry != nil else { return nil }
@@ -66,7 +66,9 @@ package struct ImageSource {
         // If the image has several variants for this host's CPU architecture, refer to the multi-platform index, and let skopeo
         // choose the variant.
         reference =
-            ImageSource(of: name, index: own.count == 1 && ImageName.isDigest(own[0]) ? own[0] : index)
+            ImageSource(
+                of: name, index: own.count == 1 && ContainerImageName.isDigest(own[0]) ? own[0] : index
+            )
             .reference
         let platforms = Set(
             images.compactMap { $0["platform"]["architecture"].text }.filter(WorkloadName.isDNSLabel))

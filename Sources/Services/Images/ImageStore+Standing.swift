@@ -12,12 +12,16 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of a file that lists, one per line, the deployed digests that the local image `name` is meant to replace.
-    func replacedDigestsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".replaces" }
+    func replacedDigestsFile(_ name: ContainerImageName) -> String {
+        paths.imageMetadataFile(name) + ".replaces"
+    }
 
     /// Records the digests of deployed images that the newly stored image `name` is meant to replace.
     ///
     /// - Parameter isChosen: true if a user pulled, imported or built the image; false if it was fetched for a deployment order.
-    func recordReplacedDigests(of name: ImageName, isChosenByUser isChosen: Bool) throws(CommandError) {
+    func recordReplacedDigests(of name: ContainerImageName, isChosenByUser isChosen: Bool)
+        throws(CommandError)
+    {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
         let (path, text): (String, String) = (
@@ -30,7 +34,7 @@ extension ImageStore {
     /// Returns the digest that the workload's deployment order pins for the image `name`, if this host should switch to that
     /// image. Returns nil if the domain has no such order, or if the local image is the same version or is meant to replace the
     /// deployed one.
-    package func digestToAdopt(for name: ImageName, in workload: WorkloadName) -> String? {
+    package func digestToAdopt(for name: ContainerImageName, in workload: WorkloadName) -> String? {
         guard let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
@@ -45,7 +49,7 @@ extension ImageStore {
     }
 
     /// Points `name` to the image with this digest, fetching it from another host if necessary.
-    package func adoptDigest(_ digest: String, as name: ImageName) throws(CommandError) {
+    package func adoptDigest(_ digest: String, as name: ContainerImageName) throws(CommandError) {
         try assignName(name, to: try fetchImage(digest: digest, as: name))
         try recordReplacedDigests(of: name, isChosenByUser: false)
     }
@@ -53,7 +57,7 @@ extension ImageStore {
     /// Returns the digest and the origin (multi-platform image info) to put in a deployment order for this host's image. The
     /// deployed digest is retained if `image` is only another platform's build of the same version.
     package func digestForOrder(
-        of image: StoredImage, named name: ImageName, currentSpec standing: WorkloadSpec?
+        of image: StoredImage, named name: ContainerImageName, currentSpec standing: WorkloadSpec?
     )
         -> (
             digest: String, origin: MultiPlatformImageInfo?
@@ -79,7 +83,7 @@ extension ImageStore {
     }
 
     /// Returns whether the name's current image came from its registry.
-    package func isFromRegistry(_ name: ImageName) -> Bool {
+    package func isFromRegistry(_ name: ContainerImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originSymlinkPath(name), &target, target.count)
         return count > 0
@@ -91,7 +95,7 @@ extension ImageStore {
     ///
     /// - Parameter versions: the specs to search; see `StoredOrders.currentAndPreviousSpecs`.
     package func healthCheck(
-        ofImage digest: String, named name: ImageName, fallbackSpecs versions: [WorkloadSpec]
+        ofImage digest: String, named name: ContainerImageName, fallbackSpecs versions: [WorkloadSpec]
     )
         -> HealthCheck?
     {
@@ -102,7 +106,7 @@ extension ImageStore {
 }
 
 extension WorkloadSpec {
-    fileprivate func isSameVersion(_ image: StoredImage, as name: ImageName) -> Bool {
+    fileprivate func isSameVersion(_ image: StoredImage, as name: ContainerImageName) -> Bool {
         !image.index.isEmpty && imageOrigins[name.fullName]?.index == image.index
     }
 

@@ -10,10 +10,10 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
-    func dockerImportsFile(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".taken" }
+    func dockerImportsFile(_ name: ContainerImageName) -> String { paths.imageMetadataFile(name) + ".taken" }
 
     /// Returns, for each service, the digest of the image called `name` that was imported from Docker for that service.
-    func dockerImportDigests(of name: ImageName) -> [String: String] {
+    func dockerImportDigests(of name: ContainerImageName) -> [String: String] {
         let rows: [[Substring]] = (FileBytes.readText(dockerImportsFile(name)) ?? "").split(separator: "\n")
             .map {
                 $0.split(separator: " ")
@@ -21,11 +21,13 @@ extension ImageStore {
         return Dictionary(rows.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
     }
 
-    package func dockerImportedImage(_ name: ImageName, for workload: WorkloadName) -> StoredImage? {
+    package func dockerImportedImage(_ name: ContainerImageName, for workload: WorkloadName) -> StoredImage? {
         dockerImportDigests(of: name)[workload.description].flatMap { image(name, digest: $0) }
     }
 
-    package func recordDockerImport(_ image: StoredImage, as name: ImageName, for workload: WorkloadName)
+    package func recordDockerImport(
+        _ image: StoredImage, as name: ContainerImageName, for workload: WorkloadName
+    )
         throws(CommandError)
     {
         let digests: [String: String] = dockerImportDigests(of: name).merging([

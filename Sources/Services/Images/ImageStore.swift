@@ -44,14 +44,14 @@ package struct ImageStore {
         }.sorted { $0.title < $1.title }
     }
 
-    package func image(_ name: ImageName) -> StoredImage? {
+    package func image(_ name: ContainerImageName) -> StoredImage? {
         image(at: paths.imageMetadataFile(name)).flatMap {
             FileStatus(paths.unpackedImageDirectory($0)) == nil ? nil : $0
         }
     }
 
     /// Returns the image that this host runs for a deployed digest, even if `name` now refers to another image.
-    package func image(_ name: ImageName, digest: String) -> StoredImage? {
+    package func image(_ name: ContainerImageName, digest: String) -> StoredImage? {
         let pinned: StoredImage? = image(at: paths.imageMetadataFile(name, pinned: digest))
         return [image(name).flatMap { $0.digest == digest ? $0 : nil }, pinned].compactMap { $0 }.first {
             FileStatus(paths.unpackedImageDirectory($0)) != nil
@@ -59,7 +59,7 @@ package struct ImageStore {
     }
 
     /// Returns the local image of `name` whose index digest in the registry is `index`.
-    package func image(_ name: ImageName, index: String) -> StoredImage? {
+    package func image(_ name: ContainerImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.fullName && $0.index == index && !index.isEmpty
                 && FileStatus(paths.unpackedImageDirectory($0)) != nil
@@ -78,7 +78,7 @@ package struct ImageStore {
     ///
     /// - Parameter takesName: if false, the image is only pinned by its digest, and the name still refers to its current image.
     package func fetchAndStore(
-        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil,
+        _ source: ImageSource, as name: ContainerImageName, login: RegistryLogin? = nil,
         assignsName takesName: Bool = true
     ) throws(CommandError) -> StoredImage {
         let access = RegistryCredentialStore(paths)
@@ -93,7 +93,7 @@ package struct ImageStore {
     }
 
     private func download(
-        _ source: ImageSource, as name: ImageName, login: RegistryLogin?, assignsName takesName: Bool
+        _ source: ImageSource, as name: ContainerImageName, login: RegistryLogin?, assignsName takesName: Bool
     )
         throws(CommandError) -> StoredImage
     {
@@ -144,11 +144,11 @@ package struct ImageStore {
         return stored
     }
 
-    func pin(_ image: StoredImage, as name: ImageName, for digest: String) throws(CommandError) {
+    func pin(_ image: StoredImage, as name: ContainerImageName, for digest: String) throws(CommandError) {
         try write(image, to: paths.imageMetadataFile(name, pinned: digest))
     }
 
-    package func assignName(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
+    package func assignName(_ name: ContainerImageName, to stored: StoredImage) throws(CommandError) {
         if let former = image(name), former.digest != stored.digest {
             try write(former, to: paths.imageMetadataFile(name, pinned: former.digest))
         }
@@ -262,7 +262,8 @@ package struct ImageStore {
             throw CommandError(
                 "\(image.title) is in use by a workload", fix: "stop the workload first; see mesh status")
         }
-        guard let name = try? ImageName(parsing: image.name), unlink(paths.imageMetadataFile(name)) == 0
+        guard let name = try? ContainerImageName(parsing: image.name),
+            unlink(paths.imageMetadataFile(name)) == 0
         else {
             throw WriteFailure.unwritable(image.name)
         }
@@ -330,7 +331,7 @@ package struct ImageStore {
         }
         let ordered = files.isEmpty ? [] : StoredOrders.referencedImages(in: paths)
         return files.map { "\(paths.pinnedImagesDirectory)/\($0)" }.compactMap { path in
-            guard let image = image(at: path), let name = try? ImageName(parsing: image.name) else {
+            guard let image = image(at: path), let name = try? ContainerImageName(parsing: image.name) else {
                 return nil
             }
             if ordered.contains(where: { $0[name].map { paths.imageMetadataFile(name, pinned: $0) } == path })
@@ -357,16 +358,18 @@ package struct ImageStore {
     }
 
     /// Records that the name's image came from its registry. Without this record, the image is fetched again only by `--pull`.
-    func recordRegistryOrigin(_ image: StoredImage, as name: ImageName) {
+    func recordRegistryOrigin(_ image: StoredImage, as name: ContainerImageName) {
         unlink(originSymlinkPath(name))
         symlink(image.digest, originSymlinkPath(name))
     }
 
     /// Returns the path of a symlink whose target is the digest that the name had in its registry.
-    package func originSymlinkPath(_ name: ImageName) -> String { paths.imageMetadataFile(name) + ".fetched" }
+    package func originSymlinkPath(_ name: ContainerImageName) -> String {
+        paths.imageMetadataFile(name) + ".fetched"
+    }
 }
 
 extension StoredImage {
     /// The image's name in its familiar short form, for display.
-    package var title: String { (try? ImageName(parsing: name))?.shortName ?? name }
+    package var title: String { (try? ContainerImageName(parsing: name))?.shortName ?? name }
 }

@@ -26,7 +26,7 @@ package struct PeerImageFetcher {
 
     /// Returns nil if `digest` is invalid, the runner can't list the domain's hosts, or no other host is up.
     package init?(_ digest: String, _ paths: MeshPaths) {
-        guard ImageName.isDigest(digest),
+        guard ContainerImageName.isDigest(digest),
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.sendRequest(.hosts)
         else { return nil }
         let own = ImageServerWorkload.localHostName(paths)
@@ -54,7 +54,7 @@ package struct PeerImageFetcher {
                 defer { call.shutDown() }
                 let manifest = try fetchManifest(from: call, blobs)
                 for part in [manifest["config"]] + manifest["layers"].list {
-                    guard let digest = part["digest"].text, ImageName.isDigest(digest) else {
+                    guard let digest = part["digest"].text, ContainerImageName.isDigest(digest) else {
                         throw CommandError(
                             "the image \(self.digest) has a layer or config without a digest", fix: "")
                     }
@@ -132,7 +132,7 @@ package struct HostImageClient {
 
     private static func listen(_ path: String) throws(CommandError) -> Int32 {
         unlink(path)
-        guard let listener = Socket.listening(at: path, backlog: 8, isBlocking: false) else {
+        guard let listener = Socket.makeListening(at: path, backlog: 8, isBlocking: false) else {
             let code = errno
             throw CommandError("cannot create \(path): \(errorText(code))", fix: "see mesh check")
         }
@@ -173,7 +173,7 @@ package struct HostImageClient {
     ) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         repeat {
-            if let connection = Socket.connected(to: path, isBlocking: true) {
+            if let connection = Socket.makeConnected(to: path, isBlocking: true) {
                 Socket.setReceiveTimeout(milliseconds: 30_000, on: connection)
                 let call = HTTPClient.sendRequest(request.head, on: connection, milliseconds: 30_000) {
                     $0.count > BlobRequest.bytesMaximum || HTTPMessageHead.splitAtEmptyLine($0) != nil

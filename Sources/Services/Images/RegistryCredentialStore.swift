@@ -32,7 +32,9 @@ package struct RegistryCredentialStore {
         return (item?.asMembers ?? [:]).mapValues { ($0.asMembers ?? [:]).compactMapValues(\.asText) }
     }
 
-    private static func repositoryKey(_ name: ImageName) -> String { "\(name.registry)/\(name.repository)" }
+    private static func repositoryKey(_ name: ContainerImageName) -> String {
+        "\(name.registry)/\(name.repository)"
+    }
 
     /// The image repositories that managed workloads watch for automatic updates (`update:`).
     private var followedRepositories: Set<String> {
@@ -41,11 +43,11 @@ package struct RegistryCredentialStore {
                 RegistryCredentialStore.repositoryKey))
     }
 
-    package func isFollowedForUpdates(_ name: ImageName) -> Bool {
+    package func isFollowedForUpdates(_ name: ContainerImageName) -> Bool {
         followedRepositories.contains(RegistryCredentialStore.repositoryKey(name))
     }
 
-    func login(for name: ImageName) -> RegistryLogin? {
+    func login(for name: ContainerImageName) -> RegistryLogin? {
         RegistryLogin(encoded: entries[RegistryCredentialStore.repositoryKey(name)]?["login"])
     }
 
@@ -62,7 +64,9 @@ package struct RegistryCredentialStore {
     }
 
     /// Stores this process's proxy settings, and the given login or else the user's. Stored values are retained if there is no new one.
-    package func storeLoginAndProxy(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
+    package func storeLoginAndProxy(_ given: RegistryLogin? = nil, for name: ContainerImageName)
+        throws(CommandError)
+    {
         let login: RegistryLogin? = given ?? RegistryLogin.find(for: name)?.login
         try paths.makeImageDirectories()
         try updateEntries { entries in
@@ -82,7 +86,7 @@ package struct RegistryCredentialStore {
     }
 
     /// Runs `body` with the stored variables that this process lacks added to the environment.
-    func withStoredVariables<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value)
+    func withStoredVariables<Value>(_ name: ContainerImageName, _ body: () throws(CommandError) -> Value)
         throws(CommandError)
         -> Value
     {

@@ -37,7 +37,7 @@ extension RegistryLogin {
     /// Finds the login that podman, skopeo or docker has for an image, searching in the same order as skopeo.
     ///
     /// - Returns: the login, and whether skopeo finds it by itself, which it doesn't for Docker's `credsStore` or `DOCKER_AUTH_CONFIG`.
-    static func find(for name: ImageName) -> (login: RegistryLogin, isKnownToSkopeo: Bool)? {
+    static func find(for name: ContainerImageName) -> (login: RegistryLogin, isKnownToSkopeo: Bool)? {
         let variables: [String: String] = ProcessEnvironment.environment()
         let home: String = variables["HOME"] ?? ""
         let files: [String] = [
@@ -73,7 +73,7 @@ extension RegistryLogin {
 
     /// Returns the entry whose key matches the image most specifically: its registry, in any of Docker's spellings, or a path
     /// below that.
-    private static func bestMatchingEntry(in entries: JSON, for name: ImageName) -> JSON.Member? {
+    private static func bestMatchingEntry(in entries: JSON, for name: ContainerImageName) -> JSON.Member? {
         guard case .object(let members) = entries else { return nil }
         func normalizedRegistryScope(_ key: String) -> String {
             let parts: [Substring] = key.split(separator: "/")

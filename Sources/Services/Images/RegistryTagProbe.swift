@@ -22,7 +22,7 @@ package enum RegistryTagProbe {
         "application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
     ]
 
-    package static func queryDigest(for name: ImageName, _ paths: MeshPaths) -> Answer {
+    package static func queryDigest(for name: ContainerImageName, _ paths: MeshPaths) -> Answer {
         guard let tag = name.tag, !mayUseMirror(name.registry) else { return .unknown }
         let access = RegistryCredentialStore(paths)
         let basic: [String] =
@@ -47,7 +47,7 @@ package enum RegistryTagProbe {
             }
             if response?.status == 401 { return .refused }
             guard response?.status == 200, let digest = response?.fields["docker-content-digest"],
-                ImageName.isDigest(digest)
+                ContainerImageName.isDigest(digest)
             else { return .unknown }
             return .digest(digest)
         }
@@ -55,7 +55,9 @@ package enum RegistryTagProbe {
     }
 
     /// Returns the header fields that answer a registry's authentication challenge, or nil if its token service can't be queried.
-    private static func authorizationHeaders(_ challenge: String, _ basic: [String], for name: ImageName)
+    private static func authorizationHeaders(
+        _ challenge: String, _ basic: [String], for name: ContainerImageName
+    )
         -> [String]?
     {
         guard challenge.lowercased().hasPrefix("bearer ") else { return basic }

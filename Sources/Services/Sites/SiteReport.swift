@@ -213,7 +213,7 @@ package struct SiteReport {
         }
         for name in Set(report.plan.routes.filter(\.site.hasAccessControl).map(\.workload)).sorted() {
             guard let spec = StoredOrders.spec(of: name, in: paths) else { continue }
-            findings += spec.accessControlBypassErrors(
+            findings += spec.errorsForPortsBypassingSiteAccess(
                 in: spec.published + (spec.decodedConfiguration?.publish ?? [])
             ).map {
                 .note("sites", $0.what, fix: $0.fix)

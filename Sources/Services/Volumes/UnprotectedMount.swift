@@ -64,7 +64,7 @@ extension HostLossReport {
 extension ImageStore {
     /// Returns the paths of an image's `VOLUME` instructions, or nil if this host doesn't have the image.
     package func volumeTargets(ofImage name: String, _ digests: ImageDigests) -> [String]? {
-        let stored = (try? ImageName(parsing: name)).flatMap { name in
+        let stored = (try? ContainerImageName(parsing: name)).flatMap { name in
             digests[name].flatMap { image(name, digest: $0) } ?? image(name)
         }
         return stored?.volumes.compactMap { try? ConfigurationGrammar.parseMountTarget($0) }.sorted()

@@ -222,7 +222,7 @@ extension WorkloadConfiguration {
                 $0.member("protocol", port.protocol.description)
                 if let declared = httpProtocol(of: port) {
                     $0.member("http", declared.rawValue)
-                    $0.member("to", programPort(of: port).port)
+                    $0.member("to", programListeningPort(forDialled: port).port)
                     if balancesByConnection(port) { $0.member("balance", "connection") }
                 }
             }

@@ -37,7 +37,7 @@ final class CutLatencyTracker {
 
     /// Starts tracking a policy change, including flows already cut by peers that received the policy
     /// earlier.
-    func startPolicyChange(_ head: PolicyHead) {
+    func startPolicyChange(_ head: PolicyEpochAndHash) {
         var change = PolicyChangeReport(head: head, at: inputTime)
         for cut in recentCuts where change.isCauseOfClose(at: cut.time) {
             change.addClosedFlow(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))

@@ -49,7 +49,7 @@ struct CutLatencies {
 
 /// The flows that a policy change closed on this sidecar, which `mesh policy apply` reports.
 struct PolicyChangeReport {
-    let head: PolicyHead
+    let head: PolicyEpochAndHash
     private(set) var flowCount = 0
     /// The IDs of the closed flows, up to a limit, so that a flow that both ends report is counted only once.
     private(set) var flows: [FlowID] = []
@@ -59,7 +59,7 @@ struct PolicyChangeReport {
     /// When this sidecar adopted the policy, on CLOCK_BOOTTIME.
     let adoptedAt: MonotonicTime
 
-    init(head: PolicyHead, at now: MonotonicTime) {
+    init(head: PolicyEpochAndHash, at now: MonotonicTime) {
         self.head = head
         adoptedAt = now
     }

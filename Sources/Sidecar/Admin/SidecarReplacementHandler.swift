@@ -28,7 +28,7 @@ final class SidecarReplacementHandler {
 
     private var supportsHandover: Bool {
         driver.isGateway && !driver.isBeside
-            && driver.launcher.protocolLevel >= LaunchProtocolLevel.handingOver
+            && driver.launcher.protocolLevel >= LaunchProtocolVersion.handingOver
     }
 
     /// Handles `GET /replace`, which returns the information needed to plan a replacement.
@@ -37,7 +37,8 @@ final class SidecarReplacementHandler {
             answer(
                 .json {
                     $0.member("hands_over", supportsHandover)
-                    $0.member("keeps_listeners", driver.launcher.protocolLevel >= LaunchProtocolLevel.keeping)
+                    $0.member(
+                        "keeps_listeners", driver.launcher.protocolLevel >= LaunchProtocolVersion.keeping)
                     $0.member("withheld", driver.core.isHiddenUntilReady)
                     $0.member("role", role)
                 })

@@ -91,7 +91,7 @@ final class MulticastDiscoveryRelay {
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
             let data = group.replacingAddress(
-                in: group.requestingMulticastAnswers(datagram.data), workloadAddress: own,
+                in: group.queryRequestingMulticastAnswers(datagram.data), workloadAddress: own,
                 withHostAddress: membership.network.addresses.address)
             echoes[
                 MulticastDiscoveryRelay.messageHash(data, Socket.localEndpoint(of: socket.descriptor)?.port)] =
@@ -127,7 +127,7 @@ final class MulticastDiscoveryRelay {
             sender.address == addresses.address
             && isRecent(echoes[MulticastDiscoveryRelay.messageHash(data, sender.port)])
         guard !isEcho, inward.tryTakeToken(at: now) else { return }
-        let data = group.requestingMulticastAnswers(data)
+        let data = group.queryRequestingMulticastAnswers(data)
         if group.expectsUnicastReply(data, fromPort: sender.port) {
             guard let socket = proxySocket(for: sender, as: membership),
                 let local = Socket.localEndpoint(of: socket.descriptor)
@@ -139,7 +139,7 @@ final class MulticastDiscoveryRelay {
         // Deliver on both of the workload's devices, because the program may have joined the multicast group on either.
         let veth: Int32? =
             driver.network?.datapath == .veth
-            ? WorkloadInterface.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
+            ? WorkloadNetworkInterface.indexes.last { mesh_send_multicast_by(raw, $0, 255) == 0 } : nil
         for case let device? in [0, veth] {
             _ = mesh_send_multicast_by(raw, device, 255)
             deliverToWorkload(DiscoveryDatagram(source: sender, destination: group.endpoint, data: data))

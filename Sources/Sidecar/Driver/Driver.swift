@@ -114,14 +114,14 @@ final class Driver {
                     directory + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
                 : nil,
             gate: DecisionEpochCounter(clock: { MonotonicTime.current() }), now: startedAt)
-        core.ranges = LaunchAddressRanges(
+        core.ranges = InstanceAddressRanges(
             file: FileBytes.read(
-                directory + "/" + LaunchAddressRanges.fileName, limit: Limits.smallFileBytesMaximum)
+                directory + "/" + InstanceAddressRanges.fileName, limit: Limits.smallFileBytesMaximum)
         )
         core.statement = FileBytes.read(
-            directory + "/" + InstanceAddressInfo.fileName, limit: Limits.smallFileBytesMaximum
+            directory + "/" + InstanceAddressAndDNSInfo.fileName, limit: Limits.smallFileBytesMaximum
         )
-        .flatMap { InstanceAddressInfo(parsing: $0) }
+        .flatMap { InstanceAddressAndDNSInfo(parsing: $0) }
         core.searchDomains = SearchDomains.parse(
             resolvConf: FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             hostName: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
@@ -250,7 +250,7 @@ final class Driver {
             launcher.setProtocolLevel(version)
             ports.substitutes.setLauncherProtocolLevel(version)
             reportBalancerState(http?.processID == nil ? .stopped : .running)
-            if version >= LaunchProtocolLevel.keeping { dials.meshListeners.enableLauncherRetention() }
+            if version >= LaunchProtocolVersion.keeping { dials.meshListeners.enableLauncherRetention() }
         case .message(.kept(let name), let socket): dials.meshListeners.adoptInheritedSocket(name, socket)
         case .message(.dials, _): dials.enableKernelQueueing()
         case .message(.leave, _): drainer.prepareToStop()

@@ -6,7 +6,7 @@ import Workloads
 
 /// Sends messages to mesh-launch, and tracks which version (level) of the launch protocol the launcher supports.
 final class LauncherLink {
-    /// The launcher's `LaunchProtocolLevel`, or 0 if it hasn't reported one.
+    /// The launcher's `LaunchProtocolVersion`, or 0 if it hasn't reported one.
     private(set) var protocolLevel: UInt64 = 0
     private let logger: Logger
 

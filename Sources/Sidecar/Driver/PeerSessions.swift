@@ -38,7 +38,7 @@ final class PeerSessions: PeerLinkDelegate {
     func startListening() throws(SystemError) {
         listener = try PeerListener(
             driver.core.configuration, on: driver.loop,
-            local: driver.paths.peersSocket(of: driver.launch.instance),
+            local: driver.paths.peerSidecarSocketPath(of: driver.launch.instance),
             called: { [unowned self] in handleReverseConnection($0, $1) },
             accept: { [unowned self] in accept($0) })
     }
@@ -75,7 +75,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Connects to the Unix socket of a sidecar on the same host and of the same user.
     private func connectLocally(to instance: InstanceID) -> Int32? {
-        Socket.connected(to: driver.paths.peersSocket(of: instance), isBlocking: false)
+        Socket.makeConnected(to: driver.paths.peerSidecarSocketPath(of: instance), isBlocking: false)
     }
 
     /// Accepts a direct connection whose first handshake message is valid.

@@ -103,7 +103,8 @@ final class ShutdownDrainer {
         }
         drain = DrainState(
             schedule: DrainSchedule(
-                launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolLevel.draining, at: .current()))
+                launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolVersion.draining, at: .current()
+            ))
         // Process pending socket events first, because the program may have connected, written and exited before the sidecar noticed.
         driver.socketEvents.dispatchPendingEvents()
         driver.sessions.stopListening()
@@ -220,7 +221,7 @@ final class ShutdownDrainer {
     /// Releases the state store's directory and the workload's name. The next instance needs both, and may have a different config.
     private func releaseNameAndStateStore(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
-            driver.launcher.protocolLevel >= LaunchProtocolLevel.draining,
+            driver.launcher.protocolLevel >= LaunchProtocolVersion.draining,
             now - state.schedule.startedAt >= Self.handoverDelay
         else { return }
         drain?.handover = .started
@@ -287,7 +288,7 @@ final class ShutdownDrainer {
         // Launchers of earlier releases don't know the `undelivered` message, so send `refused` instead. Such a launcher prints a
         // `refused` message only on a terminal.
         driver.launcher.send(
-            driver.launcher.protocolLevel >= LaunchProtocolLevel.draining
+            driver.launcher.protocolLevel >= LaunchProtocolVersion.draining
                 ? .undelivered(text) : .refused(text))
     }
 }

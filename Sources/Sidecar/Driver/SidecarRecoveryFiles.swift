@@ -45,7 +45,7 @@ final class SidecarRecoveryFiles {
     }
 
     /// Parses the policy on a separate thread, because 100,000 rules take seconds and would stall flows.
-    func parseInBackground(policy bytes: [UInt8], as head: PolicyHead) {
+    func parseInBackground(policy bytes: [UInt8], as head: PolicyEpochAndHash) {
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         let loop = driver.loop
         let read: @Sendable () -> Result<ParsedPolicy, PolicyError> = {

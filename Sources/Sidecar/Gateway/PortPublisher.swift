@@ -192,7 +192,7 @@ final class PortPublisher {
             writer.writeObject {
                 $0.member("address", pair.address.description)
                 $0.member(
-                    "address_v6", SubstituteClientAddresses.ipv6Equivalent(of: pair.address).description)
+                    "address_v6", SubstituteClientAddressPool.ipv6Equivalent(of: pair.address).description)
                 $0.member("client", pair.client.description)
             }
         }

@@ -99,7 +99,8 @@ extension HTTPProcessReport {
     var encoded: [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .started(let version, let process): [.number(1), .unsigned(version), .bitPattern(process)]
+            case .started(let version, let process):
+                [.number(1), .unsigned(version), .unsignedBitPattern(of: process)]
             case .failed(let reason): [.number(2), .text(reason)]
             case .counted(let grant, let rule, let counts):
                 [

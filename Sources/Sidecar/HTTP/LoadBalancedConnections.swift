@@ -80,7 +80,7 @@ extension Driver {
     /// Reports the HTTP load balancer's state to the core, if balancing is possible. Launchers of earlier releases can't start
     /// the HTTP process. With `--beside` or `mesh forward`, the namespaces that sandbox it may be unavailable.
     func reportBalancerState(_ state: SidecarCore.BalancerState) {
-        guard launcher.protocolLevel >= LaunchProtocolLevel.balancing, !isGateway || workload == .gateway
+        guard launcher.protocolLevel >= LaunchProtocolVersion.balancing, !isGateway || workload == .gateway
         else { return }
         submit(.balancing(.state(state)))
     }

@@ -37,7 +37,8 @@ final class ProgramSocketInspector {
                     // Skip UDP sockets that peers can't reach, such as the sockets with which this sidecar delivers datagrams.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
                         kind == .tcp || isLocal
-                            || listener.listeningScope.isReachable(viaIPv4: own, orIPv6: twin),
+                            || listener.listeningScope.isReachableFromMesh(
+                                ipv4Address: own, ipv6Address: twin),
                         !isLocal || listener.is_connected == 0
                     else { return nil }
                     return ProgramListener(
@@ -101,7 +102,7 @@ final class ProgramSocketInspector {
     func unprotectedPorts() -> [ServicePort]? {
         guard let listening = try? listeningSockets(includingUDP: true) else { return nil }
         let configuration: WorkloadConfiguration = driver.core.configuration
-        return configuration.listedServedPorts.map(configuration.programPort).filter { port in
+        return configuration.listedServedPorts.map(configuration.programListeningPort).filter { port in
             listening.contains {
                 $0.port == port.port && $0.protocol == port.protocol.rawValue
                     && !$0.endpoint.address.isLoopback
@@ -118,7 +119,8 @@ final class ProgramSocketInspector {
         let twin: IPAddress? =
             driver.isBeside ? .loopbackV6 : place.address.flatMap { driver.core.ipv6Equivalent(of: $0) }
         return listening.contains {
-            $0.port == place.port && $0.listeningScope.isReachable(viaIPv4: place.address, orIPv6: twin)
+            $0.port == place.port
+                && $0.listeningScope.isReachableFromMesh(ipv4Address: place.address, ipv6Address: twin)
         }
     }
 

@@ -104,7 +104,7 @@ final class SelfConnectionRelay {
             VirtualAddressRange(containing: own.address.v4 ?? 0).isDialableAddress(
                 IPv4Address(number: number))
         {
-            source.address = IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: number))
+            source.address = IPAddress(v4: VirtualAddressTable.sourceAddressForLoopbackDelivery(from: number))
         }
         let addresses = (port == own.port ? [] : [own.address]) + [IPAddress(v4: 0x7F00_0001)]
         let routes =

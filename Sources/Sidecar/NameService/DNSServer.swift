@@ -72,7 +72,8 @@ final class DNSServer {
         // server whose config doesn't list its port.
         let isTaken =
             configuration.serves.contains {
-                configuration.programPort(of: $0).port == WorkloadResolvConf.port || $0 == .any && !isImage
+                configuration.programListeningPort(forDialled: $0).port == WorkloadResolvConf.port
+                    || $0 == .any && !isImage
             }
             || configuration.serves.contains { $0.port == WorkloadResolvConf.port }
             || configuration.publish.contains { $0.target == WorkloadResolvConf.port }
@@ -172,7 +173,9 @@ final class DNSServer {
             case nil: .other
             }
         let isPaired =
-            reply.clientEndpoint.map { pairs.recordAndCheckPaired(kind, question.name, from: $0) } ?? false
+            reply.clientEndpoint.map {
+                pairs.recordQueryAndCheckIfPairedAAAA(kind: kind, name: question.name, from: $0)
+            } ?? false
         let asked = NameServiceQuery(kind: kind, name: question.name, type: question.type, isPaired: isPaired)
         switch waiting.add(asked, for: .init(origin: reply.origin, message: question, reply: reply)) {
         case .new(let query): ask(query, asked)

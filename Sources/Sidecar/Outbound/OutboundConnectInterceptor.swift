@@ -22,7 +22,7 @@ final class OutboundConnectInterceptor {
     }
     /// The closures that resume delayed connection attempts. Each closure runs after the callee has been asked whether it serves
     /// the port.
-    private var heldDials: [HeldDialID: () -> Void] = [:]
+    private var heldDials: [HeldConnectionAttemptID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
     /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
     private var kernelHoldsDials = false
@@ -75,12 +75,12 @@ final class OutboundConnectInterceptor {
     func holdConnectAttempt(_ dial: RefusedConnection, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
-        let id = HeldDialID(number: lastHeldDial)
+        let id = HeldConnectionAttemptID(number: lastHeldDial)
         heldDials[id] = release
         driver.submit(.dialHeld(id, dial))
     }
 
-    func releaseConnectAttempt(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
+    func releaseConnectAttempt(_ id: HeldConnectionAttemptID) { heldDials.removeValue(forKey: id)?() }
 
     /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
     func handleQueuedConnectAttempts(_ dials: [QueuedPacket]) {

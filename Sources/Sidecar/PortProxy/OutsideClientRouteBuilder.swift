@@ -9,15 +9,17 @@ import Workloads
 /// A thread-safe table of the substitute addresses that represent outside clients, shared by the port proxy's thread and the
 /// event loop.
 final class SharedSubstituteAddresses: Sendable {
-    private let table = Mutex(SubstituteClientAddresses())
+    private let table = Mutex(SubstituteClientAddressPool())
     /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.
     fileprivate let hasRoutesOfIPv6 = Atomic(false)
 
     func setLauncherProtocolLevel(_ launcherLevel: UInt64) {
-        hasRoutesOfIPv6.store(launcherLevel >= LaunchProtocolLevel.substitutingIPv6, ordering: .relaxed)
+        hasRoutesOfIPv6.store(launcherLevel >= LaunchProtocolVersion.substitutingIPv6, ordering: .relaxed)
     }
 
-    func address(for client: IPAddress) -> IPAddress { table.withLock { $0.assignAddress(for: client) } }
+    func address(for client: IPAddress) -> IPAddress {
+        table.withLock { $0.assignSubstituteAddress(for: client) }
+    }
 
     var all: [(address: IPAddress, client: IPAddress)] { table.withLock { $0.all } }
 }
@@ -66,7 +68,7 @@ struct OutsideClientRouteBuilder {
         guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
             return .viaWorkloadNamespace(address, from: Endpoint(address, 0), to: port)
         }
-        let source: IPAddress = SubstituteClientAddresses.ipv6Equivalent(
+        let source: IPAddress = SubstituteClientAddressPool.ipv6Equivalent(
             of: substitutes.address(for: client.address))
         return .viaWorkloadNamespace(address, from: Endpoint(source, client.port), to: port)
     }

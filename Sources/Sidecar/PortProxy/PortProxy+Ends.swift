@@ -75,7 +75,7 @@ extension PortProxy {
                 connection.pointee[unsent: reset.isToClient].append(
                     UnsafeRawBufferPointer(rebasing: scratch[..<count]))
                 connection.pointee.addToByteCount(count, isFromClient: !reset.isToClient)
-            } else if count == 0, Socket.isEOFCleanClose(afterError: reset.error) {
+            } else if count == 0, Socket.zeroReadMeansFIN(afterError: reset.error) {
                 shutdown(sink, Int32(SHUT_WR))
             }
         }

@@ -45,7 +45,7 @@ extension FlowRecord.Party {
     }
 }
 
-extension PolicyHead {
+extension PolicyEpochAndHash {
     func write(to json: inout JSONWriter) {
         json.member("epoch", epoch)
         json.member("hash", hex: hash)

@@ -46,7 +46,7 @@ struct FlowRecordBatch {
     }
 
     /// Adds a line stating that the records of exited instances were deleted.
-    mutating func add(_ removal: RecordRemovalSummary) {
+    mutating func add(_ removal: RemovedFlowRecordsSummary) {
         signIfDue()
         let time = now.wall
         addLine { line in

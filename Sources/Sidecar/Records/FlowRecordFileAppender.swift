@@ -46,7 +46,7 @@ struct FlowRecordFileAppender {
     ///
     /// - Parameter isLast: whether the sidecar is exiting. The final signature then says so.
     mutating func write(
-        _ records: [FlowRecord], gap: FlowRecordGap? = nil, removals: [RecordRemovalSummary] = [],
+        _ records: [FlowRecord], gap: FlowRecordGap? = nil, removals: [RemovedFlowRecordsSummary] = [],
         signer: inout FlowLogSigner, isLast: Bool = false, at now: Now
     ) -> WriteResult {
         var outcome = WriteResult()
@@ -68,7 +68,7 @@ struct FlowRecordFileAppender {
 
     /// Writes as many records as fit in the current file, with a single system call.
     private mutating func writeBatch(
-        _ records: ArraySlice<FlowRecord>, _ gap: FlowRecordGap?, _ removals: [RecordRemovalSummary],
+        _ records: ArraySlice<FlowRecord>, _ gap: FlowRecordGap?, _ removals: [RemovedFlowRecordsSummary],
         _ signer: inout FlowLogSigner, isLast: Bool, at now: Now, _ outcome: inout WriteResult
     ) throws(SystemError) {
         var lines = FlowRecordBatch(

@@ -1,4 +1,4 @@
-// Deletes the flow records of exited instances that exceed the retention limits (`RecordRetentionPlanner`).
+// Deletes the flow records of exited instances that exceed the retention limits (`FlowRecordCleanupPlanner`).
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
 //                               /kept               the retention limit, if the workload's config sets one
@@ -18,12 +18,12 @@ struct FlowRecordSweeper {
     private let paths: MeshPaths
     private let workload: WorkloadName
     private let instance: String
-    private let bound: RecordRetention
+    private let bound: FlowRecordRetentionLimits
     @Boxed private var rights: WorkloadConfiguration?
     private var last: MonotonicTime?
 
     init(
-        paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: RecordRetention,
+        paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: FlowRecordRetentionLimits,
         rights: WorkloadConfiguration? = nil
     ) {
         self.rights = rights
@@ -39,7 +39,7 @@ struct FlowRecordSweeper {
     ///
     /// - Parameter isUrgent: whether to sweep regardless of the interval, because this instance's file has been rotated.
     /// - Returns: a summary of the deleted records.
-    mutating func deleteExpiredRecords(isUrgent: Bool, at now: Now) -> [RecordRemovalSummary] {
+    mutating func deleteExpiredRecords(isUrgent: Bool, at now: Now) -> [RemovedFlowRecordsSummary] {
         if let last, !isUrgent, now.monotonic < last + FlowRecordSweeper.pause { return [] }
         if last == nil {
             saveRetentionLimit()
@@ -58,8 +58,8 @@ struct FlowRecordSweeper {
                 FlowRecordSweeper.directoryEntries("\(root)/\(space)").map { "\(space)/\($0)" }
             }
         }
-        var sweep = RecordRetentionPlanner()
-        var files: [RecordRetentionPlanner.InstanceRecords: [String]] = [:]
+        var sweep = FlowRecordCleanupPlanner()
+        var files: [FlowRecordCleanupPlanner.InstanceRecordFiles: [String]] = [:]
         for place in places {
             sweep.bounds[place] = retentionLimit(of: place)
             for (series, names) in recordFilesByInstance(of: place) { files[series] = names }
@@ -73,7 +73,7 @@ struct FlowRecordSweeper {
             }
             if rmdir("\(root)/\(place)") == 0 { unlink(paths.accessRulesFile(place)) }
         }
-        return RecordRemovalSummary.summarize(over)
+        return RemovedFlowRecordsSummary.summariesPerWorkload(of: over)
     }
 
     private static let pause = MonotonicTime.Duration.seconds(3600)
@@ -91,7 +91,7 @@ struct FlowRecordSweeper {
     /// Saves this workload's retention limit for other sidecars.
     private func saveRetentionLimit() {
         let path = "\(root)/\(workload)/kept"
-        guard bound != RecordRetention() else {
+        guard bound != FlowRecordRetentionLimits() else {
             unlink(path)
             return
         }
@@ -99,7 +99,7 @@ struct FlowRecordSweeper {
         try? FileBytes.replace(path, with: Array(bound.description.utf8), isDurable: false)
     }
 
-    private func retentionLimit(of location: String) -> RecordRetention? {
+    private func retentionLimit(of location: String) -> FlowRecordRetentionLimits? {
         guard let bytes = FileBytes.read("\(root)/\(location)/kept", limit: Limits.smallFileBytesMaximum)
         else {
             return nil
@@ -110,10 +110,10 @@ struct FlowRecordSweeper {
     // MARK: Files
 
     /// Returns the record files of each instance of a workload, newest first.
-    private func recordFilesByInstance(of location: String) -> [RecordRetentionPlanner.InstanceRecords:
+    private func recordFilesByInstance(of location: String) -> [FlowRecordCleanupPlanner.InstanceRecordFiles:
         [String]]
     {
-        var found: [String: (series: RecordRetentionPlanner.InstanceRecords, files: [String])] = [:]
+        var found: [String: (series: FlowRecordCleanupPlanner.InstanceRecordFiles, files: [String])] = [:]
         for name in FlowRecordSweeper.directoryEntries("\(root)/\(location)").sorted(
             by: FlowRecordSweeper.isNewer)
         {
@@ -124,7 +124,7 @@ struct FlowRecordSweeper {
             var entry =
                 found[instance]
                 ?? (
-                    RecordRetentionPlanner.InstanceRecords(
+                    FlowRecordCleanupPlanner.InstanceRecordFiles(
                         workload: location, instance: instance, bytes: 0, modified: 0,
                         isRunning: instance == self.instance
                             || access("\(paths.instancesDirectory)/\(instance.prefix(16))", F_OK) == 0), []
@@ -144,7 +144,7 @@ struct FlowRecordSweeper {
 
     /// Deletes an instance's record files unless they are locked, and returns whether all are gone. The newest is deleted first,
     /// so that after a failure the remaining files still start at the beginning of the hash chain.
-    private func remove(_ series: RecordRetentionPlanner.InstanceRecords, _ names: [String]) -> Bool {
+    private func remove(_ series: FlowRecordCleanupPlanner.InstanceRecordFiles, _ names: [String]) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
         defer { if file >= 0 { close(file) } }

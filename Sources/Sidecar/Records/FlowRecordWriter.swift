@@ -144,7 +144,7 @@ final class FlowRecordWriter: @unchecked Sendable {
     private func run() {
         var file = FlowRecordFileAppender(path: path, fileBytes: fileBytes)
         var sweeper = self.sweeper
-        var removals: [RecordRemovalSummary] = []
+        var removals: [RemovedFlowRecordsSummary] = []
         var hasRotated = false
         var batch: [FlowRecord] = []
         var gap: FlowRecordGap?

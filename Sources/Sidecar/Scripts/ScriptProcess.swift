@@ -9,7 +9,7 @@ import Transport
 import Workloads
 
 enum ScriptProcess {
-    private static let channel = ScriptProcessInterface.channelDescriptor
+    private static let channel = ScriptProcessConstants.channelDescriptor
 
     /// Runs scripts until the state store closes the channel. Loads the Lua libraries and enters the sandbox before reading any input.
     ///

@@ -171,7 +171,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             case .nothing:
                 hasInput = false
                 readsUntilEmpty = false
-            case .end: handleInputEnd(isClean: Socket.isEOFCleanClose(afterError: writeError))
+            case .end: handleInputEnd(isClean: Socket.zeroReadMeansFIN(afterError: writeError))
             case .failure: handleInputEnd(isClean: false)
             }
         }

@@ -187,7 +187,8 @@ final class SocketRelay {
         stop()
         let sink: Side = other(than: source)
         let rest: (bytes: [UInt8], hasEnd: Bool) =
-            source.hasEnded ? ([], true) : Socket.readRemainder(of: source.descriptor, after: error)
+            source.hasEnded
+            ? ([], true) : Socket.readAvailableBytes(from: source.descriptor, afterError: error)
         guard sink.descriptor >= 0,
             rest.bytes.isEmpty || delegate.relay(admits: rest.bytes.count, from: source)
         else { return nil }

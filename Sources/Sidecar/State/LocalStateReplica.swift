@@ -72,8 +72,8 @@ final class LocalStateReplica {
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
-            let eventual = StateGroupID(ReplicaGroupID.eventual(of: driver.workload, in: domain)),
-            let strong = StateGroupID(ReplicaGroupID.strong(of: driver.workload, in: domain))
+            let eventual = StateGroupID(ReplicaGroupID.forEventualState(of: driver.workload, in: domain)),
+            let strong = StateGroupID(ReplicaGroupID.forStrongState(of: driver.workload, in: domain))
         else { return }
         let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
         state.sendSettings(

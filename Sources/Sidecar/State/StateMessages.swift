@@ -201,7 +201,7 @@ extension StateProcessSettings {
         configuration.fsync = try unwrapOrThrow(
             WorkloadConfiguration.StateStoreSettings.DiskFlushPolicy(rawValue: words[3]))
         configuration.conditional = try unwrapOrThrow(
-            WorkloadConfiguration.StateStoreSettings.ConditionalCommandPolicy(rawValue: words[4]))
+            WorkloadConfiguration.StateStoreSettings.LocallyAtomicCommandPolicy(rawValue: words[4]))
         configuration.memory = try decodeNumberField(fields[5])
         configuration.replicas = try decodeNumberField(fields[6])
         self.init(

@@ -28,10 +28,10 @@ enum StateProcess {
         mesh_tune_allocator()
         let descriptors = Sidecar.raiseDescriptorLimit()
         Sidecar.growDescriptorTable()
-        let reporter = StateReporter(ChildProcessChannel(descriptor: StateProcessInterface.channelDescriptor))
+        let reporter = StateReporter(ChildProcessChannel(descriptor: StateProcessConstants.channelDescriptor))
         var step: UnsafePointer<CChar>?
         let root = mesh_sandbox_in_directory(
-            UInt32(descriptors), StateProcessInterface.directoryDescriptor, &step)
+            UInt32(descriptors), StateProcessConstants.directoryDescriptor, &step)
         guard root >= 0 else {
             let failure = SystemError("can't \(step.map { String(cString: $0) } ?? "enter the sandbox")")
             reporter.send(.failed("cannot sandbox the state process: \(failure)"))
@@ -39,7 +39,7 @@ enum StateProcess {
         }
         let failures = Confinement.applyStateProcessSandbox()
         serve(
-            reporter, directory: [root, StateProcessInterface.lockDescriptor], descriptors: descriptors,
+            reporter, directory: [root, StateProcessConstants.lockDescriptor], descriptors: descriptors,
             failures: failures
         ) { _exit(0) }
         _exit(0)

@@ -16,12 +16,12 @@ struct SlirpLibrary {
     let poll: @convention(c) (OpaquePointer, Int32, SlirpGetREventsCb, Context) -> Void
 
     struct LoadError: Error, CustomStringConvertible {
-        let description = dlerror().map { String(cString: $0) } ?? StackProcessInterface.library
+        let description = dlerror().map { String(cString: $0) } ?? StackProcessConstants.library
     }
 
     /// Loads libslirp. Must be called before entering the sandbox, while the host's files are still visible.
     init() throws(LoadError) {
-        guard let library = dlopen(StackProcessInterface.library, RTLD_NOW) else { throw LoadError() }
+        guard let library = dlopen(StackProcessConstants.library, RTLD_NOW) else { throw LoadError() }
         func loadSymbol<Function>(_ name: String) throws(LoadError) -> Function {
             guard let address = dlsym(library, name) else { throw LoadError() }
             return unsafeBitCast(address, to: Function.self)

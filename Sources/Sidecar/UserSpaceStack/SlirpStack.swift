@@ -50,7 +50,7 @@ final class SlirpStack {
         config.vnetmask = networkOrder(IPv4Address(number: VirtualAddressRange.mask))
         config.vhost = networkOrder(range.gateway)
         config.vnameserver = networkOrder(range.unusedNameServer)
-        config.if_mtu = EmulatedNetwork.transmissionUnit
+        config.if_mtu = UserSpaceStackNetwork.transmissionUnit
         config.if_mru = SlirpStack.receiveUnit
         config.disable_host_loopback = true
         config.disable_dns = true
@@ -107,7 +107,7 @@ final class SlirpStack {
 
     /// The maximum receive unit (MRU), which determines the TCP segment size. Four segments fill libslirp's window, and together
     /// they must fit in one kernel frame of about 65,200 bytes.
-    private static let receiveUnit = EmulatedNetwork.transmissionUnit - 44
+    private static let receiveUnit = UserSpaceStackNetwork.transmissionUnit - 44
 
     private static let startedAt = MonotonicTime.current()
 

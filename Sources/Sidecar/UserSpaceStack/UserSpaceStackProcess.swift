@@ -8,9 +8,9 @@ import Workloads
 /// The entry point of the user-space stack's process: parses its arguments, enters the sandbox and runs the stack.
 package enum UserSpaceStackProcess {
     /// `mesh-sidecar userland-stack DATAPATH ADDRESS`.
-    package static let subcommand = StackProcessInterface.subcommand
-    package static let channelDescriptor = StackProcessInterface.channelDescriptor
-    package static let tapDescriptor = StackProcessInterface.tapDescriptor
+    package static let subcommand = StackProcessConstants.subcommand
+    package static let channelDescriptor = StackProcessConstants.channelDescriptor
+    package static let tapDescriptor = StackProcessConstants.tapDescriptor
 
     /// Runs the stack with the `arguments` that follow the subcommand, and returns the exit code.
     package static func run(_ arguments: [String]) -> Int32 {
@@ -33,7 +33,7 @@ package enum UserSpaceStackProcess {
         let library: SlirpLibrary
         do { library = try SlirpLibrary() } catch {
             UserSpaceStack.log("can't load libslirp: \(error); install the package libslirp0")
-            return StackProcessInterface.missingLibraryCode
+            return StackProcessConstants.missingLibraryCode
         }
         guard let (listener, flowsMaximum) = enterSandbox(createsListener: datapath == .slirp) else {
             return 125

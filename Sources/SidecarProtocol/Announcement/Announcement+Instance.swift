@@ -4,12 +4,12 @@ extension Announcement {
     /// The key of the announcement extension that holds the instance's tag.
     private static let instanceKey = "instance"
 
-    package mutating func set(tag: InstanceAddressTag?) {
-        extensions[Announcement.instanceKey] = tag.map { InstanceAddressInfo($0).encoded }
+    package mutating func set(tag: InstanceAddressHashInput?) {
+        extensions[Announcement.instanceKey] = tag.map { InstanceAddressAndDNSInfo($0).encoded }
     }
 
     /// The instance's tag, or nil if the instance uses its workload's shared address.
-    package var tag: InstanceAddressTag? {
-        extensions[Announcement.instanceKey].flatMap { InstanceAddressInfo(parsing: $0) }?.tag
+    package var tag: InstanceAddressHashInput? {
+        extensions[Announcement.instanceKey].flatMap { InstanceAddressAndDNSInfo(parsing: $0) }?.tag
     }
 }

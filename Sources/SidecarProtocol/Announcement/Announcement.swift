@@ -33,7 +33,7 @@ package struct Announcement: Hashable, Sendable {
     /// The `Certificate.hash` of the announcer's leaf certificate.
     package var certificateHash: [UInt8]
 
-    package private(set) var version = StructureVersion()
+    package private(set) var version = WireFormatVersion()
     /// The fields of a later format version, preserved unchanged.
     package private(set) var unknown: [CBOR.Pair] = []
     /// The signed bytes; nil for an unsigned announcement.
@@ -141,7 +141,7 @@ extension Announcement {
 
     /// Returns the bytes that are signed. Optional fields are omitted if they are zero or empty.
     private func encodedBody() -> [UInt8] {
-        var written = VersionedFields(version: version, unknown: unknown)
+        var written = VersionedCBORFields(version: version, unknown: unknown)
         written.known[AnnouncementFieldKey.topic] = .bytes(topic.bytes)
         written.known[AnnouncementFieldKey.identity] = .text(identity.description)
         written.known[AnnouncementFieldKey.instance] = .bytes(instance.bytes)
@@ -167,9 +167,9 @@ extension Announcement {
         }
         let signed: SignedBytes
         do { signed = try SignedBytes(canonical: bytes) } catch { throw AnnouncementError(error) }
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
+            read = try VersionedCBORFields(
                 canonical: signed.body, of: "announcement",
                 keys: AnnouncementFieldKey.topic...AnnouncementFieldKey.certificateHash)
         } catch { throw AnnouncementError(error) }

@@ -2,7 +2,7 @@ import Identity
 import Primitives
 
 /// Why an announcement or a tombstone is refused.
-package enum AnnouncementError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
+package enum AnnouncementError: VersionedFieldsDecodingError, Equatable, Sendable, CustomStringConvertible {
     case tooLong(Int, maximum: Int)
     case malformed(CBORError)
     case invalid(field: String)

@@ -112,7 +112,7 @@ package struct CallbackRequest: Hashable, Sendable {
     }
 
     private func encodedBody() -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[CallbackRequestFieldKey.number] = .bytes(number.bytes)
         written.known[CallbackRequestFieldKey.callee] = .bytes(callee.bytes)
         written.known[CallbackRequestFieldKey.endpoints] = .byteStrings(endpoints.map(\.packed))
@@ -121,7 +121,7 @@ package struct CallbackRequest: Hashable, Sendable {
     }
 
     init(body: [UInt8]) throws {
-        let fields = try VersionedFields(
+        let fields = try VersionedCBORFields(
             canonical: body, of: "call request",
             keys: CallbackRequestFieldKey.number...CallbackRequestFieldKey.time
         )

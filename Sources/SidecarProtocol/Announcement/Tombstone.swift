@@ -65,7 +65,7 @@ extension Tombstone {
     }
 
     private func encodedBody() -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[TombstoneFieldKey.instance] = .bytes(instance.bytes)
         written.known[TombstoneFieldKey.incarnation] = .unsigned(incarnation)
         written.known[TombstoneFieldKey.sequence] = .unsigned(sequence)
@@ -82,7 +82,7 @@ extension Tombstone {
         do { signed = try SignedBytes(canonical: bytes) } catch { throw AnnouncementError(error) }
         let fields: CBORFields
         do {
-            fields = try VersionedFields(
+            fields = try VersionedCBORFields(
                 canonical: signed.body, of: "tombstone",
                 keys: TombstoneFieldKey.instance...TombstoneFieldKey.notAfter
             ).known

@@ -42,12 +42,14 @@ package struct Authorizer {
     package struct OwnCertificateState: Hashable {
         package var notAfter: WallTime
         /// The newest policy version that this sidecar's certificate refers to. The sidecar uses no older version for its decisions.
-        package var head: PolicyHead
+        package var head: PolicyEpochAndHash
         @Boxed package var subject: PolicySubject
         /// The trust domain's ID, from which the initial policy head is derived before any policy exists.
         package var domain: TrustDomainID
 
-        package init(notAfter: WallTime, head: PolicyHead, subject: PolicySubject, domain: TrustDomainID) {
+        package init(
+            notAfter: WallTime, head: PolicyEpochAndHash, subject: PolicySubject, domain: TrustDomainID
+        ) {
             self.notAfter = notAfter
             self.head = head
             self.subject = subject
@@ -61,7 +63,7 @@ package struct Authorizer {
         /// The expiry of the peer's certificate, including the allowed clock skew.
         package var notAfter: WallTime
         /// The policy head (version) that the peer last reported, and the time of that report.
-        package var head: PolicyHead?
+        package var head: PolicyEpochAndHash?
         package var statedAt: MonotonicTime
         /// Whether the peer has ever reported the same policy version (head) as this sidecar.
         package var hasAgreed: Bool
@@ -70,7 +72,7 @@ package struct Authorizer {
         package var leaseEnd: MonotonicTime
 
         package init(
-            subject: PolicySubject, notAfter: WallTime, head: PolicyHead? = nil,
+            subject: PolicySubject, notAfter: WallTime, head: PolicyEpochAndHash? = nil,
             statedAt: MonotonicTime = MonotonicTime(nanoseconds: 0), hasAgreed: Bool = false,
             leaseEnd: MonotonicTime
         ) {
@@ -125,7 +127,7 @@ package struct Authorizer {
 
     /// The policy versions (heads) that this sidecar reports to its peers. A peer's version must match one of them. The list has
     /// several entries if several policies are in force together.
-    package var policyHeads: [PolicyHead] {
+    package var policyHeads: [PolicyEpochAndHash] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
@@ -142,8 +144,8 @@ package struct Authorizer {
 
 /// The parts of a config that each flow is checked against. Each rule is paired with its name as it appears in flow records.
 private struct ConfiguredRules {
-    let calls: [(WorkloadConfiguration.CallRule, name: String)]
-    let accepts: [(WorkloadConfiguration.AcceptRule, name: String)]
+    let calls: [(WorkloadConfiguration.OutboundAccessRule, name: String)]
+    let accepts: [(WorkloadConfiguration.InboundAccessRule, name: String)]
     /// The configured served ports, or nil if they are discovered from the program's listening sockets.
     let serves: [ServicePort]?
 

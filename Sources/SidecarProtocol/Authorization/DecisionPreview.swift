@@ -14,14 +14,14 @@ package enum DecisionPreview {
     package struct SidecarInputs {
         @Boxed package var configuration: WorkloadConfiguration
         /// The sidecar's certificate expiry and policy head, or nil if it has no certificate yet.
-        package var standing: (notAfter: WallTime, head: PolicyHead)?
+        package var standing: (notAfter: WallTime, head: PolicyEpochAndHash)?
         /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?
         /// The compiled policy that `standing.head` identifies, if there is one.
         @Boxed package var policy: CompiledPolicy?
 
         package init(
-            configuration: WorkloadConfiguration, standing: (notAfter: WallTime, head: PolicyHead)?,
+            configuration: WorkloadConfiguration, standing: (notAfter: WallTime, head: PolicyEpochAndHash)?,
             subject: PolicySubject? = nil, policy: CompiledPolicy? = nil
         ) {
             self.configuration = configuration

@@ -29,7 +29,8 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
         for peer: WorkloadName, isMarkedOutside: Bool = false, at port: ServicePort,
         of configuration: WorkloadConfiguration, restrictions: [RequestRestriction] = []
     ) {
-        let way = IngressRoute(from: peer, to: configuration.workload, isMarkedOutside: isMarkedOutside)
+        let way = ConnectionEntryPoint(
+            from: peer, to: configuration.workload, isMarkedOutside: isMarkedOutside)
         self.init(
             caller: "\(way.isOutside ? .outsideClients : peer)",
             rules: configuration.requestRules(for: peer, at: port),
@@ -94,7 +95,8 @@ package struct RequestRestriction: Hashable, Sendable {
         let isHidden: Bool = !denied.isEmpty && path.hasAmbiguousSegments
         for rule in denied
         where rule.requests.contains(where: {
-            $0.denies(method, pathInterpretations: readings, hasAmbiguousSegments: isHidden)
+            $0.matchesAsDenyRule(
+                method: method, pathInterpretations: readings, hasAmbiguousSegments: isHidden)
         }) {
             return .policy(rule.name)
         }
@@ -114,10 +116,11 @@ extension Authorizer {
     {
         var restrictions: [RequestRestriction] = []
         if let policy, let standing {
-            let way = IngressRoute(
+            let way = ConnectionEntryPoint(
                 from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
             // For a workload's own published port, policy rules refer to the program's port instead of the published one.
-            let named: ServicePort = way == .ownPort ? configuration.programPort(of: port) : port
+            let named: ServicePort =
+                way == .ownPort ? configuration.programListeningPort(forDialled: port) : port
             let question: PolicyQuery = queryIncludingPortAliases(
                 .forFlow(from: peer, to: standing.subject, named))
             // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override those
@@ -146,9 +149,9 @@ extension Authorizer {
     /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
     private func queryIncludingPortAliases(_ question: PolicyQuery) -> PolicyQuery {
         var result: PolicyQuery = question
-        let target: ServicePort = configuration.programPort(of: question.port)
+        let target: ServicePort = configuration.programListeningPort(forDialled: question.port)
         let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
-            $0 != question.port && configuration.programPort(of: $0) == target
+            $0 != question.port && configuration.programListeningPort(forDialled: $0) == target
         }
         for name in [question] + question.beside {
             for alias in aliases {

@@ -42,11 +42,11 @@ package struct GuestAnswer: Hashable, Sendable {
     package let answer: JoinAnswer
     /// The signed statements about changes of managers since the guest token was created. The guest uses them to verify the root
     /// certificate of a newer manager.
-    package let statements: [ManagerStatement]
+    package let statements: [ManagerChangeStatement]
     /// Whether the guest should stop instead of asking other hosts. Those hosts may not know yet that the token was cancelled.
     package let isFinal: Bool
 
-    package init(_ answer: JoinAnswer, statements: [ManagerStatement] = [], isFinal: Bool = false) {
+    package init(_ answer: JoinAnswer, statements: [ManagerChangeStatement] = [], isFinal: Bool = false) {
         self.answer = answer
         self.statements = statements
         self.isFinal = isFinal
@@ -67,7 +67,7 @@ package struct GuestAnswer: Hashable, Sendable {
         try fields.require(kind == 1)
         answer = try JoinAnswer(canonical: fields.bytes(0, "answer"))
         statements = try fields.list(1, atMost: Limits.managerStatementsMaximum) {
-            $0.asBytes.flatMap { try? ManagerStatement(canonical: $0) }
+            $0.asBytes.flatMap { try? ManagerChangeStatement(canonical: $0) }
         }
         isFinal = try fields.bool(2)
     }
@@ -77,8 +77,8 @@ extension TrustBundle {
     /// Returns this trust bundle updated with later statements about manager changes, or unchanged if they can't be applied. Any
     /// standby's promotion to manager (takeover) is accepted, because a joining guest can't tell whether the managers were
     /// unreachable.
-    package func applyingStatementsAsGuest(_ statements: [ManagerStatement]) -> TrustBundle {
-        let next: TrustBundle? = try? applying(statements) { takeover, roster in
+    package func applyingStatementsAsGuest(_ statements: [ManagerChangeStatement]) -> TrustBundle {
+        let next: TrustBundle? = try? applyingManagerStatements(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
         }
         return next ?? self

@@ -54,7 +54,7 @@ package struct GuestTokenHealthCheck {
             return .addressesGone
         }
         if !canDeriveCurrentManagers(fromBundle: token.terms.bundle) { return .managersChanged }
-        if bundle.roster.mayDropRemovedRootSoon(token.signer) { return .managerRemoved }
+        if bundle.roster.isRemovedRootNearEviction(token.signer) { return .managerRemoved }
         return token.terms.expiresSoon(at: now) ? .expiresSoon : nil
     }
 

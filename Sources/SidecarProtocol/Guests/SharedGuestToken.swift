@@ -94,7 +94,7 @@ package struct SharedGuestToken: Hashable, Sendable {
     }
 
     private func isSignerTrusted(_ roster: ManagerRoster) -> Bool {
-        roster.isRootActive(signer) || roster.isKeyStillCertified(termsID, byRemovedRoot: signer)
+        roster.isRootActive(signer) || roster.isKeyKeptValid(termsID, afterRemovalOfRoot: signer)
     }
 
     /// Returns whether the token is active, expired, cancelled, or invalid because its signer was removed.

@@ -23,7 +23,7 @@ package enum HostAdminRequest: Hashable, Sendable {
     case renewal
     /// Asks whether this host lacks a certificate for operating the domain. The reply is `request` or `done`.
     case operating
-    /// Signs a `IssuerCertificateRequest` or `OperatingKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
+    /// Signs a `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
     ///
     /// - Parameter shown: the requesting host's issuer certificate, from its handshake.
     case renew(request: [UInt8], shown: [UInt8]? = nil)

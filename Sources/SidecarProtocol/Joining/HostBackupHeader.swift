@@ -6,7 +6,7 @@ import Primitives
 
 package struct HostBackupHeader: Hashable, Sendable {
     package var made: WallTime
-    package var identity: TrustGrant
+    package var identity: IssuerCertificateGrant
     /// The endpoints on which the host's node was listening.
     package var endpoints: [Endpoint]
     /// The contents of the host's node.yaml, or empty if it had none.
@@ -15,7 +15,8 @@ package struct HostBackupHeader: Hashable, Sendable {
     package var isShared: Bool
 
     package init(
-        made: WallTime, identity: TrustGrant, endpoints: [Endpoint], nodeFile: [UInt8], isShared: Bool
+        made: WallTime, identity: IssuerCertificateGrant, endpoints: [Endpoint], nodeFile: [UInt8],
+        isShared: Bool
     ) {
         self.made = made
         self.identity = identity
@@ -38,7 +39,7 @@ package struct HostBackupHeader: Hashable, Sendable {
         let time = try fields.unsigned(0, "time")
         let grant = try fields.bytes(1, "identity", maximum: Limits.trustGrantBytesMaximum)
         guard kind == 1, time <= WallTime.millisecondsMaximum,
-            let identity = try? TrustGrant(canonical: grant)
+            let identity = try? IssuerCertificateGrant(canonical: grant)
         else {
             throw .unexpected(field: "label of a backup")
         }

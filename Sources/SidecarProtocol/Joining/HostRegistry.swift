@@ -150,7 +150,7 @@ package struct HostRegistry: Sendable {
     }
 
     /// Returns the host that requests a certificate for operating the domain. Throws unless it is registered and entitled to one.
-    package func operatorHost(for request: OperatingKeyRequest) throws(JoinRefusal) -> Host {
+    package func operatorHost(for request: PolicyOrOperatorKeyRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.host }) else { throw .unregistered("?") }
         guard host.mayOperate, request.kind == .placement || request.kind == .policy else {
             throw .mayNotOperate(host.name)

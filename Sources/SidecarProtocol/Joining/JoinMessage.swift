@@ -35,7 +35,7 @@ package struct JoinRequest: Hashable, Sendable {
 
 package enum JoinAnswer: Hashable, Sendable {
     /// The host was admitted: its trust grant, the inviting host's name, and whether the new host is to become a manager.
-    case admitted(TrustGrant, by: String, manages: Bool = false)
+    case admitted(IssuerCertificateGrant, by: String, manages: Bool = false)
     /// The host was refused. The text gives the problem and its remedy, separated by a semicolon.
     case refused(String)
 
@@ -55,7 +55,8 @@ package enum JoinAnswer: Hashable, Sendable {
         case 1:
             let bytes = try fields.bytes(0, "grant", maximum: Limits.trustGrantBytesMaximum)
             let host = try fields.text(1, "host", maximum: Limits.nameBytesMaximum)
-            guard let grant = try? TrustGrant(canonical: bytes), WorkloadName.isDNSLabel(host) else {
+            guard let grant = try? IssuerCertificateGrant(canonical: bytes), WorkloadName.isDNSLabel(host)
+            else {
                 throw .unexpected(field: "grant or host")
             }
             self = .admitted(grant, by: host, manages: fields.isTrue(2))

@@ -39,7 +39,7 @@ package struct ManagerTakeoverCheck: Sendable {
 
     /// Returns whether a takeover is accepted without manual confirmation: a manager must have named the host as a standby, and
     /// all managers must have been unreachable for long enough.
-    package func acceptsTakeover(_ statement: ManagerStatement, in roster: ManagerRoster) -> Bool {
+    package func acceptsTakeover(_ statement: ManagerChangeStatement, in roster: ManagerRoster) -> Bool {
         guard let standby = roster.standbys.first(where: { $0.subject == statement.subject }) else {
             return false
         }

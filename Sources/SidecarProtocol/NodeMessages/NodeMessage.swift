@@ -71,7 +71,7 @@ package enum NodeMessage: Hashable, Sendable {
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
     case overlay(GossipControlMessage)
-    /// Between nodes: an encoded `ManagerStatement`.
+    /// Between nodes: an encoded `ManagerChangeStatement`.
     case manager(statement: [UInt8])
     /// The sequence number of the sending node's trust bundle. A sidecar with an older bundle responds by renewing its
     /// certificate. A neighbouring node responds by resending what the sender may have refused.

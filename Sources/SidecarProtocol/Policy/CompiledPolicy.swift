@@ -32,7 +32,7 @@ package struct PolicyVerdict: Hashable, Sendable {
 
 package struct CompiledPolicy: Sendable {
     package let document: PolicyDocument
-    package let head: PolicyHead
+    package let head: PolicyEpochAndHash
     private let allows: PolicyIndex
     private let denies: PolicyIndex
     /// The indexes of the rules about pub/sub channels.
@@ -49,7 +49,7 @@ package struct CompiledPolicy: Sendable {
 
     package init(_ policy: SignedPolicy) { self.init(policy.document, head: policy.head) }
 
-    package init(_ document: PolicyDocument, head: PolicyHead) {
+    package init(_ document: PolicyDocument, head: PolicyEpochAndHash) {
         self.document = document
         self.head = head
         allows = PolicyIndex(document.rules, action: .allow)

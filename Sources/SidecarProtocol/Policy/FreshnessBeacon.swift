@@ -23,7 +23,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
     package static func signedBeaconBytes(
         of trustDomain: TrustDomainID, at now: WallTime, by key: SigningKeyPair
     ) -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[BeaconFieldKey.trustDomain] = .bytes(trustDomain.bytes)
         written.known[BeaconFieldKey.issuedAt] = now.item
         written.known[BeaconFieldKey.keyID] = .bytes(key.publicKey.keyID)
@@ -33,9 +33,9 @@ package struct FreshnessBeacon: Hashable, Sendable {
     package init(canonical bytes: [UInt8]) throws(PolicyError) {
         guard bytes.count <= Limits.beaconBytesMaximum else { throw .tooLarge(bytes: bytes.count) }
         do { signed = try SignedBytes(canonical: bytes) } catch { throw PolicyError(error) }
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
+            read = try VersionedCBORFields(
                 canonical: signed.body, of: "beacon", keys: BeaconFieldKey.trustDomain...BeaconFieldKey.keyID)
         } catch { throw PolicyError(error) }
         do throws(CBORError) {

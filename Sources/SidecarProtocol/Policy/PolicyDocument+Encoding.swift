@@ -25,7 +25,7 @@ extension PolicyDocument {
 
     /// Returns the canonical encoding that is signed. Empty lists are omitted.
     package func encodedBody() -> [UInt8] {
-        var written = VersionedFields(version: version, unknown: unknown)
+        var written = VersionedCBORFields(version: version, unknown: unknown)
         written.known[PolicyFieldKey.trustDomain] = .bytes(trustDomain.bytes)
         written.known[PolicyFieldKey.epoch] = .unsigned(epoch)
         written.known[PolicyFieldKey.issuedAt] = issuedAt.item
@@ -48,9 +48,9 @@ extension PolicyDocument {
     }
 
     init(body: [UInt8]) throws(PolicyError) {
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
+            read = try VersionedCBORFields(
                 canonical: body, of: "policy", keys: PolicyFieldKey.trustDomain...PolicyFieldKey.settles,
                 later: [
                     PolicyFieldKey.splits, PolicyFieldKey.channelRules, PolicyFieldKey.internet,
@@ -114,7 +114,7 @@ extension PolicyDocument {
             }
         }
         settles = try fields.optionalArray(PolicyFieldKey.settles, "settled heads").map(
-            PolicyHead.init(frame:))
+            PolicyEpochAndHash.init(frame:))
         splits = try fields.optionalArray(PolicyFieldKey.splits, "splits").map(TrafficSplit.init)
         if let item = fields[PolicyFieldKey.ledger] { ledger = try PolicyMergeLedger(item) }
     }

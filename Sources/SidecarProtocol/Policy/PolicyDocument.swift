@@ -7,7 +7,7 @@
 //   The policy applies in addition to the configurations at both ends of a flow: a deny rule overrides what they
 //   allow, and an allow rule is also required if `unmatched` says so. It can never allow what they don't.
 //
-//   New document fields follow the compatibility rule of `VersionedFields`. Rules and their parties don't: ignoring
+//   New document fields follow the compatibility rule of `VersionedCBORFields`. Rules and their parties don't: ignoring
 //   an unknown condition would make a rule match too much, so an unknown field there invalidates the whole document.
 //
 //   Rules about individual channels or requests are in separate lists, which older readers skip.
@@ -61,14 +61,14 @@ package struct PolicyDocument: Hashable, Sendable {
     /// The keys that may sign freshness beacons. If there are any, flows also require a beacon that is no older than the lease.
     package var freshnessKeys: [SigningPublicKey] = []
     /// The epoch and hash of each earlier policy that this document replaces, including policies that conflicted with each other.
-    package var settles: [PolicyHead] = []
+    package var settles: [PolicyEpochAndHash] = []
     /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
     /// Whether hosts also search for each other on the internet. Added in a later schema.
     package var discovery = HostDiscoveryMode.configs
     /// The history with which concurrently signed policies are merged. Added in a later schema.
     package var ledger: PolicyMergeLedger?
-    package internal(set) var version = StructureVersion()
+    package internal(set) var version = WireFormatVersion()
     /// The fields of a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
 

@@ -2,7 +2,7 @@ import Identity
 import Primitives
 
 /// The reason why a policy or beacon is rejected. A rejection leaves the policy in force unchanged.
-package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
+package enum PolicyError: VersionedFieldsDecodingError, Equatable, Sendable, CustomStringConvertible {
     /// The policy or beacon exceeds its size limit.
     case tooLarge(bytes: Int)
     case malformed(CBORError)
@@ -28,7 +28,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     case frozen(epoch: UInt64)
     case revokedKey(keyID: [UInt8])
     /// The received policy doesn't match the head (epoch and hash) that was requested.
-    case wrongHead(PolicyHead, expected: PolicyHead)
+    case wrongHead(PolicyEpochAndHash, expected: PolicyEpochAndHash)
     case unknownFreshnessKey(keyID: [UInt8])
     /// The beacon is older than the lease period, by this much.
     case staleBeacon(milliseconds: Int64)
@@ -46,7 +46,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
             "the policy has the critical field \(key), which this version doesn't know: update mesh"
         case .needsReader(let version):
             "the policy requires format version \(version), but this release supports"
-                + " \(StructureVersion.current): update mesh"
+                + " \(WireFormatVersion.current): update mesh"
         case .problems(let first, let count):
             count == 1 ? "\(first)" : "\(first); \(count - 1) more"
         case .wrongDomain(let found, let expected):

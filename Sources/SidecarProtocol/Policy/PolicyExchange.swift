@@ -20,7 +20,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     package enum Event: Sendable {
         case send(Peer, PolicyMessage)
         /// Parse these bytes off the event loop, and pass the result to `finishParsing`.
-        case toBeRead([UInt8], as: PolicyHead)
+        case toBeRead([UInt8], as: PolicyEpochAndHash)
         /// This policy is now in force. The sidecar or node must persist it and report it to all peers. The store may hold other
         /// policies beside it.
         case adopted(SignedPolicy)
@@ -33,7 +33,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
 
     private struct Transfer {
         var peer: Peer
-        var head: PolicyHead
+        var head: PolicyEpochAndHash
         var bytes: [UInt8] = []
         var total: UInt32?
         var partsLeft = Limits.policyPartsOfRequest
@@ -48,11 +48,11 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     private let readsAside: Bool
     private var transfer: Transfer?
     /// The needed policy heads and the peers that have them, in the order in which they were reported.
-    private var offers: [(peer: Peer, head: PolicyHead)] = []
-    private var refused: [PolicyHead] = []
+    private var offers: [(peer: Peer, head: PolicyEpochAndHash)] = []
+    private var refused: [PolicyEpochAndHash] = []
     /// Recent offers that were skipped because a stored policy seemed to supersede them. They are reconsidered if the stored
     /// policy becomes invalid.
-    private var passedOffers: [(peer: Peer, head: PolicyHead)] = []
+    private var passedOffers: [(peer: Peer, head: PolicyEpochAndHash)] = []
     /// The last beacon that arrived during a policy transfer, to be verified again against the new policy.
     private var earlyBeacon: (bytes: [UInt8], peer: Peer?)?
 
@@ -99,7 +99,7 @@ extension PolicyExchange {
 
     /// Records that `peer` has the policy identified by `head`, and starts fetching it if it is needed.
     package mutating func handlePeerPolicyHead(
-        _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
+        _ head: PolicyEpochAndHash, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
         // Drop this peer's earlier offers only if they have a lower epoch (policy version). A peer may hold several policies, and
         // reports the one with the highest epoch first.
@@ -170,7 +170,7 @@ extension PolicyExchange {
 
     /// Completes a transfer with the result of parsing the bytes from a `toBeRead` event.
     package mutating func finishParsing(
-        _ result: Result<SignedPolicy, PolicyError>, as head: PolicyHead, bundle: TrustBundle,
+        _ result: Result<SignedPolicy, PolicyError>, as head: PolicyEpochAndHash, bundle: TrustBundle,
         at now: MonotonicTime
     ) -> [Event] {
         guard let transfer, transfer.isBeingRead, transfer.head == head else { return [] }
@@ -192,7 +192,7 @@ extension PolicyExchange {
 // MARK: - Fetching
 
 extension PolicyExchange {
-    private mutating func recordSkippedOffer(_ head: PolicyHead, of peer: Peer) {
+    private mutating func recordSkippedOffer(_ head: PolicyEpochAndHash, of peer: Peer) {
         guard head.epoch > 0, !store.heads.contains(head) else { return }
         let others = passedOffers.filter { $0.head != head }
         passedOffers = (others + [(peer, head)]).suffix(Limits.policySettlesMaximum)
@@ -286,7 +286,7 @@ extension PolicyExchange {
 
     /// Records that the policy with this version (head) was rejected. A `wrongHead` error isn't recorded, because it means that
     /// the peer sent a different policy.
-    private mutating func markRejected(_ head: PolicyHead, for error: PolicyError) {
+    private mutating func markRejected(_ head: PolicyEpochAndHash, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }
         refused.append(head)
@@ -295,7 +295,8 @@ extension PolicyExchange {
     // MARK: Answering
 
     /// Returns the messages that answer a request for the policy `head`, starting at the byte `offset`.
-    package func policyPartMessages(for head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage]
+    package func policyPartMessages(for head: PolicyEpochAndHash, from offset: Int, partBytes: Int)
+        -> [PolicyMessage]
     {
         guard let policy = store.policy(of: head) else {
             // The requested policy has been replaced, so reply with the current heads.

@@ -9,9 +9,9 @@ import Primitives
 
 package enum PolicyMessage: Hashable, Sendable {
     /// The sender's current policy head. In a sidecar session, a dedicated HEAD frame carries it instead.
-    case head(PolicyHead)
+    case head(PolicyEpochAndHash)
     /// Requests the policy with this head, starting at the byte `offset`.
-    case request(PolicyHead, offset: UInt32)
+    case request(PolicyEpochAndHash, offset: UInt32)
     case part(PolicyPart)
     /// A signed, encoded `FreshnessBeacon`.
     case beacon([UInt8])
@@ -21,13 +21,13 @@ package enum PolicyMessage: Hashable, Sendable {
 
 /// A chunk of a signed policy that is being transferred.
 package struct PolicyPart: Hashable, Sendable {
-    package var head: PolicyHead
+    package var head: PolicyEpochAndHash
     package var offset: UInt32
     /// The size of the whole policy: at most `Limits.policyBytesMaximum`.
     package var total: UInt32
     package var bytes: [UInt8]
 
-    package init(head: PolicyHead, offset: UInt32, total: UInt32, bytes: [UInt8]) {
+    package init(head: PolicyEpochAndHash, offset: UInt32, total: UInt32, bytes: [UInt8]) {
         self.head = head
         self.offset = offset
         self.total = total
@@ -53,10 +53,10 @@ extension PolicyMessage {
     package init(_ item: CBOR) throws(CBORError) {
         let (kind, fields) = try CBORFields.decodeMessage(item, of: "policy message")
         switch kind {
-        case 1: self = .head(try PolicyHead(frame: fields.item(0, "head")))
+        case 1: self = .head(try PolicyEpochAndHash(frame: fields.item(0, "head")))
         case 2:
             let offset = try fields.unsigned(1, "request", below: UInt64(Limits.policyBytesMaximum))
-            self = .request(try PolicyHead(frame: fields.item(0)), offset: UInt32(offset))
+            self = .request(try PolicyEpochAndHash(frame: fields.item(0)), offset: UInt32(offset))
         case 3: self = .part(try PolicyPart(fields))
         case 4: self = .beacon(try fields.bytes(0, "beacon", maximum: Limits.beaconBytesMaximum))
         default: self = .unknown(kind: kind)
@@ -69,7 +69,7 @@ extension PolicyPart {
         offset = try fields.integer(1, "part")
         total = UInt32(try fields.unsigned(2, "part", in: 1...UInt64(Limits.policyBytesMaximum)))
         bytes = try fields.bytes(3, "part", maximum: Limits.policyPartBytesMaximum)
-        head = try PolicyHead(frame: fields.item(0))
+        head = try PolicyEpochAndHash(frame: fields.item(0))
         try fields.require(!bytes.isEmpty && Int(offset) + bytes.count <= Int(total), "part")
     }
 }

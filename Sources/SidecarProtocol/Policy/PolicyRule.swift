@@ -192,7 +192,7 @@ extension PolicyRule.WorkloadMatcher {
         for (name, value) in labels where subject.labels[name] != value { return false }
         if let versions {
             let version = VersionPrefix(stated: subject.version)
-            guard versions.contains(where: { VersionPrefix(stated: $0).covers(version) }) else {
+            guard versions.contains(where: { VersionPrefix(stated: $0).isPrefix(of: version) }) else {
                 return false
             }
         }

@@ -31,7 +31,7 @@ package struct PolicyStore: Sendable {
     /// The stored policies, by descending epoch. Policies of the same epoch are in order of arrival.
     package private(set) var policies: [SignedPolicy] = []
     /// The heads of received policies that were already superseded by a stored one.
-    private var outdated: [PolicyHead] = []
+    private var outdated: [PolicyEpochAndHash] = []
     /// The policies that were replaced by a policy with a different signing key: at most one for each key, with the newest last.
     package private(set) var replaced: [SignedPolicy] = []
     private let keepsReplaced: Bool
@@ -58,18 +58,18 @@ package struct PolicyStore: Sendable {
     package var firstConcurrentPolicy: SignedPolicy? { concurrentPolicies.first }
 
     /// The head (epoch and hash) of the current policy, or the initial head with epoch 0 if there is none.
-    package var head: PolicyHead { current?.head ?? .initial(of: domain) }
+    package var head: PolicyEpochAndHash { current?.head ?? .initial(of: domain) }
 
     /// The heads of all held policies; several if they are concurrent.
-    package var heads: [PolicyHead] { policies.isEmpty ? [head] : policies.map(\.head) }
+    package var heads: [PolicyEpochAndHash] { policies.isEmpty ? [head] : policies.map(\.head) }
 
     package var hasConflict: Bool { firstConcurrentPolicy != nil }
 
-    package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
+    package func policy(of head: PolicyEpochAndHash) -> SignedPolicy? { policies.first { $0.head == head } }
 
     /// Returns whether the policy with this version (head) should be fetched, because it could replace the stored policies or be
     /// held alongside them.
-    package func needsPolicy(_ head: PolicyHead) -> Bool {
+    package func needsPolicy(_ head: PolicyEpochAndHash) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
         guard policies.contains(where: \.document.hasLedger) else {
@@ -199,7 +199,7 @@ extension [SignedPolicy] {
         validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }
 
-    private func isSignerRevoked(of policy: SignedPolicy, ignoring asked: [PolicyHead]) -> Bool {
+    private func isSignerRevoked(of policy: SignedPolicy, ignoring asked: [PolicyEpochAndHash]) -> Bool {
         contains { other in
             !asked.contains(other.head) && other.revokedSigningKeyID(of: policy) != nil
                 && !isSignerRevoked(of: other, ignoring: asked + [other.head])

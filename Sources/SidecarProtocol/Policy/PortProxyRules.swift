@@ -130,12 +130,14 @@ extension PolicyQuery {
     package static func forOutsideClients(
         _ publication: PortPublication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuery? {
-        guard !configuration.hasOnlyLocalClients(at: publication) else { return nil }
+        guard !configuration.isLocalOnlyPublishedPort(publication) else { return nil }
         let outside: PolicySubject = .outside
         let port = ServicePort(publication.target, publication.port.protocol)
         var entry = PolicyQuery(from: outside, to: own, port: port)
         entry.isInspected = port.protocol == .tcp && configuration.httpPort(forProgramPort: port.port) != nil
-        guard let way = configuration.forwardingTarget(of: publication) else { return entry }
+        guard let way = configuration.targetWorkloadAndPort(ofPublishedPort: publication) else {
+            return entry
+        }
         var question = PolicyQuery(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
         // The gateway has replaced the port relay (the workload that opened published ports in earlier releases). So rules that
@@ -154,7 +156,9 @@ extension Authorizer {
     {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
-        let relayed = publication.callee == nil ? configuration.forwardingTarget(of: publication) : nil
+        let relayed =
+            publication.callee == nil
+            ? configuration.targetWorkloadAndPort(ofPublishedPort: publication) : nil
         let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
         let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
         guard let question = PolicyQuery.forOutsideClients(publication, of: configuration, standing.subject)

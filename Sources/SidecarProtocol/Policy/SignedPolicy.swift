@@ -15,7 +15,7 @@ package struct SignedPolicy: Sendable, Hashable {
     package let encoded: [UInt8]
     /// The policy's identifier: its epoch, and the SHA-256 of body and signature. The hash excludes the certificate, so that
     /// renewing the certificate doesn't change the identifier.
-    package let head: PolicyHead
+    package let head: PolicyEpochAndHash
 
     package init(canonical bytes: [UInt8]) throws(PolicyError) {
         guard bytes.count <= Limits.policyBytesMaximum else { throw .tooLarge(bytes: bytes.count) }
@@ -32,7 +32,7 @@ package struct SignedPolicy: Sendable, Hashable {
             throw .badCertificate(error)
         }
         document = try PolicyDocument(body: signed.body)
-        guard let head = PolicyHead(epoch: document.epoch, hash: SHA256.hash(signedBytes)) else {
+        guard let head = PolicyEpochAndHash(epoch: document.epoch, hash: SHA256.hash(signedBytes)) else {
             throw .invalid(field: "head")
         }
         self.head = head

@@ -50,7 +50,7 @@ package struct VersionShares: Sendable {
     /// Returns the index of the share that `version` belongs to: the longest prefix that matches it.
     package func shareIndex(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
-        return versions.indices.filter { versions[$0].covers(version) }
+        return versions.indices.filter { versions[$0].isPrefix(of: version) }
             .max { versions[$0].label.utf8.count < versions[$1].label.utf8.count }
     }
 }

@@ -46,7 +46,7 @@ package struct FlowRecord: Hashable, Sendable {
     package var isAllowed: Bool
     /// The deciding rule, such as `accepts[0] default/client`.
     package var rule: String
-    package var head: PolicyHead
+    package var head: PolicyEpochAndHash
     package var decisionEpoch: UInt64
     package var bytesSent: UInt64
     package var bytesReceived: UInt64
@@ -57,7 +57,7 @@ package struct FlowRecord: Hashable, Sendable {
 
     package init(
         time: WallTime, event: Event, flow: FlowID?, direction: FlowDirection, port: ServicePort,
-        source: Party, destination: Party, isAllowed: Bool, rule: String, head: PolicyHead,
+        source: Party, destination: Party, isAllowed: Bool, rule: String, head: PolicyEpochAndHash,
         decisionEpoch: UInt64, bytesSent: UInt64, bytesReceived: UInt64, durationMilliseconds: UInt64,
         reason: CloseReason?, attempt: Attempt? = nil
     ) {

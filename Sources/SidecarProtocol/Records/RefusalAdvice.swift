@@ -83,7 +83,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     fileprivate init?(
         _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
     ) {
-        let way = IngressRoute(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
+        let way = ConnectionEntryPoint(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
         let caller: String = RefusalAdvice.relativeName(way.isOutside ? .outsideClients : peer, from: callee)
         switch refusal {
         // No advice is needed, because the failure's reason already explains the problem.
@@ -133,7 +133,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
             callee.isCallerAllowed(source, on: port, by: $0)
         }
         let isFound =
-            callee.serves.contains(.any) || callee.isInServedRange(port)
+            callee.serves.contains(.any) || callee.isInServedPortRange(port)
             || callee.serves.isEmpty && port.protocol == .tcp
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return adviceToAddSettings(lines, to: name) }

@@ -78,7 +78,7 @@ package struct PortVerdicts: Hashable, Sendable {
         }
     }
 
-    package var head: PolicyHead
+    package var head: PolicyEpochAndHash
     package var decisionEpoch: UInt64
     package var ports: [Port]
     /// The instance's load, or nil if the peer is of an earlier version.
@@ -87,7 +87,7 @@ package struct PortVerdicts: Hashable, Sendable {
     package var question: UInt64?
 
     package init(
-        head: PolicyHead, decisionEpoch: UInt64, ports: [Port], load: InstanceLoad? = nil,
+        head: PolicyEpochAndHash, decisionEpoch: UInt64, ports: [Port], load: InstanceLoad? = nil,
         question: UInt64? = nil
     ) {
         self.head = head
@@ -111,7 +111,7 @@ package enum ControlFrame: Hashable, Sendable {
     indirect case verdicts(PortVerdicts)
     /// The sender's policy head: the epoch and hash of its policy. If the head matches the receiver's, the leases (expiring
     /// permissions) of all flows in the session are renewed.
-    case head(PolicyHead)
+    case head(PolicyEpochAndHash)
     /// A policy distribution message: a request, a part of a policy, or a beacon.
     indirect case policy(PolicyMessage)
     /// The sequence number of the sender's trust bundle, which shows whether a root rotation has reached it.
@@ -124,7 +124,7 @@ package enum ControlFrame: Hashable, Sendable {
     /// Tells callers whether the sending sidecar can accept any more passed socket descriptors.
     case borrows(Bool)
     /// Describes the sender's instance, which has its own virtual address.
-    indirect case instance(InstanceAddressInfo)
+    indirect case instance(InstanceAddressAndDNSInfo)
     /// Announces that the sending sidecar keeps delivering a stream's data to its program after the stream's END frame, even if
     /// the session closes. The other sidecar therefore needn't wait for that program to read the data.
     case finishesStreams
@@ -174,13 +174,13 @@ extension ControlFrame {
                 let interest = CalledPorts(item)
                 return CalledPorts.queryNumber(item).map { .ask(interest, $0) } ?? .calls(interest)
             case .verdicts: return .verdicts(try PortVerdicts(decodeCBORBody(body)))
-            case .head: return .head(try PolicyHead(frame: decodeCBORBody(body)))
+            case .head: return .head(try PolicyEpochAndHash(frame: decodeCBORBody(body)))
             case .policy: return .policy(try PolicyMessage(decodeCBORBody(body)))
             case .bundle: return decodeBundleFrame(try decodeCBORBody(body))
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return PassedSocketReport(reading: body).map { .account(stream, $0) }
-            case .instance: return InstanceAddressInfo(parsing: body).map { .instance($0) }
+            case .instance: return InstanceAddressAndDNSInfo(parsing: body).map { .instance($0) }
             case .finishesStreams: return .finishesStreams
             case .goodbye: return .goodbye(try decodeCloseReason(body))
             case .state: return .state(Array(body))
@@ -291,13 +291,13 @@ extension CalledPorts {
     }
 }
 
-extension PolicyHead {
+extension PolicyEpochAndHash {
     /// The head as a CBOR array of its epoch and hash.
     var item: CBOR { .array([.unsigned(epoch), .bytes(hash)]) }
 
     init(frame item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "head")
-        self = try fields.bytes(1) { PolicyHead(epoch: try fields.unsigned(0), hash: $0) }
+        self = try fields.bytes(1) { PolicyEpochAndHash(epoch: try fields.unsigned(0), hash: $0) }
     }
 }
 
@@ -317,7 +317,8 @@ extension PortVerdicts {
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "verdicts")
-        try self.init(head: PolicyHead(frame: fields.item(0)), decisionEpoch: fields.unsigned(1), ports: [])
+        try self.init(
+            head: PolicyEpochAndHash(frame: fields.item(0)), decisionEpoch: fields.unsigned(1), ports: [])
         for port in try fields.array(2).prefix(Limits.statedPortsMaximum) {
             if let port = try Port(port) { self.ports.append(port) }
         }

@@ -45,7 +45,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     /// Carries the callee sidecar's `PassedSocketReport` for a stream whose socket was passed to that sidecar. The sidecar sends
     /// this frame before it closes the stream.
     case account = 0x84
-    /// The sender's `InstanceAddressInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
+    /// The sender's `InstanceAddressAndDNSInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
     /// address.
     case instance = 0x85
     /// Announces a capability: once a stream's END frame has arrived, the sender of this frame keeps delivering the stream's

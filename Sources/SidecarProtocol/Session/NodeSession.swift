@@ -40,7 +40,7 @@ package struct NodeSession {
     package private(set) var peerIssuer: Certificate?
     /// Whether either end is a guest container. Valid once the session is established.
     package private(set) var hasGuest: Bool = false
-    /// The encoded `ManagerStatement`s (signed changes to the domain's managers) that the peer sent in its handshake. They are
+    /// The encoded `ManagerChangeStatement`s (signed changes to the domain's managers) that the peer sent in its handshake. They are
     /// unverified, and are set even if the peer wasn't trusted.
     package private(set) var offeredStatements: [[UInt8]] = []
     /// The other host's certificate and its time, from the handshake. Also set if the handshake failed only because of clock skew.

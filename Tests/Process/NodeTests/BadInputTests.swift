@@ -34,7 +34,7 @@ struct BadInputTests {
         #expect(client.isClosedByServer())
         let asker = try RawClient(node.paths.issuerSocket)
         asker.send(frame: [])
-        guard case .refused = try IssuerAnswer(canonical: try #require(asker.frame())) else {
+        guard case .refused = try IssuerResponse(canonical: try #require(asker.frame())) else {
             Issue.record("garbage was taken")
             return
         }

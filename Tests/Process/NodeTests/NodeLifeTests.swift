@@ -134,10 +134,10 @@ struct NodeLifeTests {
         let process = try node.start()
         let launcher = try RawClient(node.paths.issuerSocket)
         let nobody: UInt32 = 65534
-        let web = WorkloadNameGrant(
+        let web = RunAsWorkloadGrant(
             userID: nobody, workload: try WorkloadName(namespace: "default", name: "web"))
         launcher.send(frame: web.encoded())
-        #expect(launcher.frame() == WorkloadNameGrant.taken)
+        #expect(launcher.frame() == RunAsWorkloadGrant.taken)
         for _ in 0..<2 {
             let granted = try TestClient(node, as: nobody, "web", "--serve")
             #expect(granted.line("certificate") != nil)

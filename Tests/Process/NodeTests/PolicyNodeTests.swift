@@ -49,18 +49,21 @@ struct PolicyNodeTests {
         }
 
         /// As a later version may sign it, with a field that this one doesn't know.
-        func policy(_ epoch: UInt64, with field: UInt64) throws -> (bytes: [UInt8], head: PolicyHead) {
+        func policy(_ epoch: UInt64, with field: UInt64) throws -> (bytes: [UInt8], head: PolicyEpochAndHash)
+        {
             var fields = try CBORFields(CBOR(canonical: document(epoch).encodedBody()), of: "policy")
             fields[field] = .text("later")
             let signed = SignedBytes(body: fields.item.encoded(), context: .policy, signedBy: key).encoded()
-            let head = try #require(PolicyHead(epoch: epoch, hash: SHA256.hash(signed)))
+            let head = try #require(PolicyEpochAndHash(epoch: epoch, hash: SHA256.hash(signed)))
             return (CBOR.array([.bytes(signed), .bytes(certificate.encoded)]).encoded(), head)
         }
     }
 
     /// Hands over bytes as the policy of a head, and returns what the node then says of itself: the heads
     /// that it states, or why it refuses.
-    private func hand(_ node: NodeProcess, _ bytes: [UInt8], as head: PolicyHead) throws -> [NodeMessage] {
+    private func hand(_ node: NodeProcess, _ bytes: [UInt8], as head: PolicyEpochAndHash) throws
+        -> [NodeMessage]
+    {
         let client = try RawClient(node.paths.topicsSocket)
         client.send(frame: ClientMessage.policy(.head(head)).encoded())
         // A node that doesn't want it asks for nothing; it answers the next question all the same.
@@ -154,7 +157,7 @@ struct PolicyNodeTests {
         let file = { FileManager.default.contents(atPath: node.paths.policyFile).map(Array.init) }
         #expect(eventually { file() == policy.encoded })
 
-        func refuses(_ bytes: [UInt8], _ head: PolicyHead, _ reason: String) throws {
+        func refuses(_ bytes: [UInt8], _ head: PolicyEpochAndHash, _ reason: String) throws {
             let said = try hand(node, bytes, as: head)
             #expect(refusal(said)?.contains(reason) == true, "\(reason): \(said)")
             #expect(file() == policy.encoded)

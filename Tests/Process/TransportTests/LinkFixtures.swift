@@ -156,7 +156,7 @@ final class LinkPair: @unchecked Sendable {
             isLocal
             ? (try Socket.listenUnix(at: path, backlog: 1), Endpoint(IPAddress(v4: 0x7F00_0001), 1))
             : try Socket.listenTCP(at: Endpoint(IPAddress(v4: 0x7F00_0001), 0))
-        let local = isLocal ? Socket.connected(to: path, isBlocking: false) : nil
+        let local = isLocal ? Socket.makeConnected(to: path, isBlocking: false) : nil
         self.address = address
         listener = LinkListener(socket)
         let target = DialTarget(

@@ -24,7 +24,7 @@ final class StackSpawner: StackStarter, Sendable {
     func startStack(channel: CInt) throws(SystemError) {
         killStackProcess()
         let words = [
-            executable, StackProcessInterface.subcommand, "slirp", UserSpaceStackTests.own.description,
+            executable, StackProcessConstants.subcommand, "slirp", UserSpaceStackTests.own.description,
         ]
         let arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
         let variables = ["SWIFT_BACKTRACE=enable=no"] + libraryPath
@@ -72,8 +72,8 @@ final class StackSpawner: StackStarter, Sendable {
         defer { posix_spawn_file_actions_destroy(&actions) }
         posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDWR, 0)
         posix_spawn_file_actions_adddup2(&actions, 0, 1)
-        posix_spawn_file_actions_adddup2(&actions, sources[0], StackProcessInterface.channelDescriptor)
-        posix_spawn_file_actions_adddup2(&actions, sources[1], StackProcessInterface.tapDescriptor)
+        posix_spawn_file_actions_adddup2(&actions, sources[0], StackProcessConstants.channelDescriptor)
+        posix_spawn_file_actions_adddup2(&actions, sources[1], StackProcessConstants.tapDescriptor)
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }

@@ -268,7 +268,7 @@ struct UserSpaceStackTests {
         }
         #expect(received == count && wrong == 0)
         let frameBytes = try #require(Int(world.answer()))
-        #expect(frameBytes > EthernetFrame.headerCount + EmulatedNetwork.transmissionUnit)
+        #expect(frameBytes > EthernetFrame.headerCount + UserSpaceStackNetwork.transmissionUnit)
     }
 
     // MARK: Egress

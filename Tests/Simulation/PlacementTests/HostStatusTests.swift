@@ -24,7 +24,7 @@ struct HostStatusTests {
         hostStatus.details.volumeTimes = ["shop/data": 5]
         hostStatus.details.operates = ["shop/*"]
         hostStatus.details.own = [web]
-        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(TakeoverLeaseIdentity(host: "a", time: 4)))
+        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(TakeoverLeaseID(host: "a", time: 4)))
         hostStatus.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
         hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
         hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true

@@ -20,7 +20,7 @@ struct InstanceBudgetTests {
 
     private func budget(_ texts: String...) throws -> AvailabilityBudget {
         var budget: AvailabilityBudget?
-        for text in texts { try AvailabilityBudget.parseSetting(text, into: &budget) }
+        for text in texts { try AvailabilityBudget.parseAvailableValue(text, into: &budget) }
         return try #require(budget)
     }
 

@@ -83,7 +83,7 @@ private struct SealedDomain {
         spec.programs = [secret]
         spec.paths = [secret]
         spec.files = [EmbeddedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
-        var (site, backup) = (try Site(parsing: "db.example.com"), BackupSettings())
+        var (site, backup) = (try WebsiteConfiguration(parsing: "db.example.com"), BackupSettings())
         site.contents["key"] = secret
         backup.repository = "host:g"
         backup.password = secret
@@ -222,7 +222,7 @@ extension [UInt8] {
         let plain = WorkloadSpec(
             workload: SealedDomain.name, configuration: Array("mesh: 1\n".utf8), source: "", directory: "/")
         var salted = plain
-        salted.addSalt([UInt8](repeating: 7, count: 16))
+        salted.appendSaltToConfiguration([UInt8](repeating: 7, count: 16))
         #expect(plain.saltLine.isEmpty && salted.configuration == plain.configuration + salted.saltLine)
         #expect(salted.versionHash(restartCount: 0) != plain.versionHash(restartCount: 0))
     }

@@ -105,7 +105,7 @@ struct ReturningHostTests {
 
     @Test("a voter that has forgotten a takeover refuses the former home, once it has heard the present one")
     func voter() throws {
-        let record = LeaseRecord(TakeoverLeaseIdentity(host: "a", time: 1))
+        let record = LeaseRecord(TakeoverLeaseID(host: "a", time: 1))
         let former = LeaseTerm(epoch: 1, holder: "a")
         let present = LeaseTerm(epoch: 2, holder: "c")
         var leases: [String: FailoverLease] = [:]

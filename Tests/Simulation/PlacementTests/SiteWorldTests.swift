@@ -10,11 +10,12 @@ import Workloads
 
 /// The first project's sites, while projects whose names sort before it apply anything, on hosts that are cut off and lose power.
 @Suite struct SiteWorldTests {
-    private static func site(_ text: String, _ fields: (key: String, text: String)...) -> Site {
-        try! Site(fields: [("name", text), ("port", "80")] + fields)
+    private static func site(_ text: String, _ fields: (key: String, text: String)...) -> WebsiteConfiguration
+    {
+        try! WebsiteConfiguration(fields: [("name", text), ("port", "80")] + fields)
     }
 
-    private static let choices: [Site] = [
+    private static let choices: [WebsiteConfiguration] = [
         site("shop.test"), site("shop.test/ADMIN"), site("shop.test/x", ("https", "8443")),
         site("other.test"),
         site("other.test/admin", ("password", "bad:x")), site("other.test/admin", ("from", "10.0.0.1")),

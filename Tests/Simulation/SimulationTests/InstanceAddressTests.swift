@@ -33,9 +33,9 @@ import Workloads
             configuration.serves = [port]
             configuration.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
             configuration.calls = [.init(target: name, port: nil)]
-            let tag = InstanceAddressTag(label: "\(label)", salt: 0)
+            let tag = InstanceAddressHashInput(label: "\(label)", salt: 0)
             instances[label] = world.launch(
-                configuration, statement: InstanceAddressInfo(tag, listNames: listNames))
+                configuration, statement: InstanceAddressAndDNSInfo(tag, listNames: listNames))
         }
 
         func address(_ label: Int) -> IPAddress { world.sidecars[instances[label]!].core.ownAddress! }

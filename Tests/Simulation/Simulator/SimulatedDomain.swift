@@ -55,7 +55,7 @@ package struct SimulatedDomain {
         lastSerial += 1
         let root = SimulatedDomain.root(bundle.trustDomain, key, serial: lastSerial, at: now)
         nextRootKey = key
-        bundle = try! bundle.nextBundle(foundingRoots: bundle.roots + [root])
+        bundle = try! bundle.nextBundle(replacingFoundingRootsWith: bundle.roots + [root])
     }
 
     /// Stage 2: the issuer's certificate by the new root.
@@ -69,7 +69,8 @@ package struct SimulatedDomain {
     /// Stage 3: the new root alone.
     package mutating func removeRoot() {
         guard let key = nextRootKey else { return }
-        bundle = try! bundle.nextBundle(foundingRoots: bundle.roots.filter { $0.signingKey == key.publicKey })
+        bundle = try! bundle.nextBundle(
+            replacingFoundingRootsWith: bundle.roots.filter { $0.signingKey == key.publicKey })
         rootKey = key
         nextRootKey = nil
     }
@@ -111,15 +112,20 @@ package struct SimulatedDomain {
             notAfter: now + lifetime, serial: lastSerial)
         contents.instance = instance
         contents.staticKey = staticKey.publicKey
-        contents.topics = [TopicName.service(workload)]
+        contents.topics = [TopicName.serviceTopic(for: workload)]
         if replicates {
-            contents.topics += [TopicName.state(workload), TopicName.channels(workload.namespace)]
-            contents.replica = .init(group: ReplicaGroupID.eventual(of: workload, in: bundle.id), slot: 0)
+            contents.topics += [
+                TopicName.stateTopic(for: workload),
+                TopicName.channelsTopic(forNamespace: workload.namespace),
+            ]
+            contents.replica = .init(
+                group: ReplicaGroupID.forEventualState(of: workload, in: bundle.id), slot: 0)
         }
         let (issuerKey, issuer) = issuer(of: host, random: &random, at: now)
         return Credential(
             certificate: try! contents.signed(by: issuerKey), chain: [issuer], bundle: bundle,
-            staticKey: staticKey, signingKey: signingKey, policyHead: PolicyHead.initial(of: bundle.id),
+            staticKey: staticKey, signingKey: signingKey,
+            policyHead: PolicyEpochAndHash.initial(of: bundle.id),
             discoveryKey: discoveryKey)
     }
 }

@@ -22,7 +22,7 @@ package final class SimulatedSidecar {
     package var isDead = false
     package var listeners: Set<Endpoint> = []
     /// The continuations of dials that found no listener.
-    var heldDials: [HeldDialID: (World) -> Void] = [:]
+    var heldDials: [HeldConnectionAttemptID: (World) -> Void] = [:]
     package var answers: [DNSQueryID: NameServiceAnswer] = [:]
     package var records: [FlowRecord] = []
     package var flows: [FlowHandle: SimulatedFlow] = [:]

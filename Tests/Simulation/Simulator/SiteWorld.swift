@@ -29,10 +29,12 @@ struct SiteWorld {
     }
 
     /// As `mesh apply` on a host that knows of no rival, as during a partition.
-    mutating func apply(_ name: WorkloadName, sites: [Site], published: [PortPublication], on host: Int) {
+    mutating func apply(
+        _ name: WorkloadName, sites: [WebsiteConfiguration], published: [PortPublication], on host: Int
+    ) {
         var spec = WorkloadSpec(workload: name, configuration: [], source: "", directory: "/")
         (spec.placement.sites, spec.published) = (sites, published)
-        spec.updateClaimTimes(after: orders[host][name]?.spec, wasStopped: false, at: clock)
+        spec.updateIngressClaimTimes(after: orders[host][name]?.spec, wasStopped: false, at: clock)
         order(spec, of: name, on: host)
     }
 

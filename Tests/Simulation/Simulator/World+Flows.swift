@@ -23,7 +23,7 @@ extension World {
     package func dial(_ index: Int, to destination: Endpoint, done: @escaping (FlowHandle?) -> Void) {
         if let flow = connect(index, to: destination) { return done(flow) }
         sidecars[index].lastFlow += 1
-        let id = HeldDialID(number: sidecars[index].lastFlow)
+        let id = HeldConnectionAttemptID(number: sidecars[index].lastFlow)
         sidecars[index].heldDials[id] = { done($0.connect(index, to: destination)) }
         let own = Endpoint(sidecars[index].core.ownAddress!, 39_999)
         hand(.dialHeld(id, RefusedConnection(source: own, destination: destination, .tcp)), to: index)

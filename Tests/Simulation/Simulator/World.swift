@@ -77,7 +77,7 @@ package final class World {
     package func launch(
         _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Duration = Limits.leafLifetime,
         isStarting: Bool = false, host: String = SimulatedDomain.firstHost, zone: String? = nil,
-        isScattered: Bool = false, statement: InstanceAddressInfo? = nil
+        isScattered: Bool = false, statement: InstanceAddressAndDNSInfo? = nil
     ) -> Int {
         let index = sidecars.count
         let instance = InstanceID(random.bytes(16))!

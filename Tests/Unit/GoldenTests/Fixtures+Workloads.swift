@@ -8,7 +8,7 @@ import Primitives
 extension Fixtures {
     var checks: [HealthCheck] {
         bareAndFull(HealthCheck(test: .command(["true"]))) {
-            $0.test = .probe(ServiceProbe(port: 80, path: "/up"))
+            $0.test = .probe(HealthCheckPortProbe(port: 80, path: "/up"))
             $0.interval = .seconds(11)
             $0.timeout = .seconds(2)
             $0.retries = 4
@@ -67,7 +67,7 @@ extension Fixtures {
         full.data.copies = 3
         full.data.epoch = 4
         full.data.takesOver = true
-        full.data.leaseOrigin = TakeoverLeaseIdentity(host: "a", time: 6)
+        full.data.leaseOrigin = TakeoverLeaseID(host: "a", time: 6)
         for text in [
             "to=/backups", "password=p", "at=0 4 * * *", "keep=3", "before=sync", "trial=files", "B2_X=y",
         ] {
@@ -75,7 +75,7 @@ extension Fixtures {
         }
         full.data.backup?.keyID = "ab12"
         full.update = try schedules()[0]
-        full.sites = [try Site(fields: [("name", "shop.example"), ("port", "80")])]
+        full.sites = [try WebsiteConfiguration(fields: [("name", "shop.example"), ("port", "80")])]
         full.sites[0].contents = ["trust": "root"]
         return [PlacementSettings(), short, full]
     }
@@ -131,7 +131,7 @@ extension Fixtures {
             $0.listen = ["l"]
             $0.advertise = ["a"]
             $0.records = .required
-            $0.recordBound = RecordRetention(bytes: 1 << 26, days: 7)
+            $0.recordBound = FlowRecordRetentionLimits(bytes: 1 << 26, days: 7)
             $0.telemetry = try TelemetryEndpoint(parsing: "http://127.0.0.1:4318")
             $0.log = OutputRetention(bytes: 1 << 20, files: 2)
             $0.health = checks[1]
@@ -169,7 +169,7 @@ extension Fixtures {
             $0.preparation = preparation
             $0.keepsLog = true
             $0.health = checks[0]
-            $0.networks = [NetworkMembership(network: "front", isNamed: true, aliases: ["www"])]
+            $0.networks = [ComposeNetworkMembership(network: "front", isNamed: true, aliases: ["www"])]
             $0.networks[0].calls = false
             $0.needs = needs
             $0.schedule = try schedules()[1]

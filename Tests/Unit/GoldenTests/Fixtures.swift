@@ -17,7 +17,7 @@ struct Fixtures {
     let instance = InstanceID(filled(6, 16))!
     let topic = TopicID(filled(7, 16))!
     let discoveryKey = DiscoveryKey(filled(8))!
-    let head = PolicyHead(epoch: 2, hash: filled(9))!
+    let head = PolicyEpochAndHash(epoch: 2, hash: filled(9))!
     let secret = InvitationSecret(filled(10, 16))!
     let interpreter = ScriptInterpreter(path: "/bin/sh", digest: filled(11))!
     let endpoint = Endpoint(IPAddress(literal: "127.0.0.1")!, 7_000)
@@ -57,7 +57,9 @@ struct Fixtures {
 
     var now: Now { Now(monotonic: MonotonicTime(nanoseconds: 1_000), wall: time) }
     var chain: CertificateChain { CertificateChain(leaf: leaf, issuer: issuer) }
-    var grant: TrustGrant { TrustGrant(bundle: bundle, discoveryKey: discoveryKey, issuer: issuer) }
+    var grant: IssuerCertificateGrant {
+        IssuerCertificateGrant(bundle: bundle, discoveryKey: discoveryKey, issuer: issuer)
+    }
 
     var credential: Credential {
         Credential(

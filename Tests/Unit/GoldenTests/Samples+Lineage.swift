@@ -57,7 +57,9 @@ extension Samples {
             let bind = with(Mount(.path("/srv/data/db"), at: "/db", program: "db")) {
                 $0.volume = "bind-data-01020304"
                 $0.subpath = "/db"
-                $0.origin = with(Mount.Origin(host: "a", path: "/srv/data")) { $0.isOptional = true }
+                $0.origin = with(Mount.OriginalDataLocation(host: "a", path: "/srv/data")) {
+                    $0.isOptional = true
+                }
             }
             $0.mounts = [
                 bind, with(Mount(.image, at: "/data")) { $0.volume = "db_data" },

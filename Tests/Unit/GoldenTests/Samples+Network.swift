@@ -198,7 +198,11 @@ extension Samples {
         try addFrames("bundle-number", .bundle, [.bundle(3)])
         try addFrames(
             "instance", .instance,
-            [.instance(InstanceAddressInfo(InstanceAddressTag(label: "2", salt: 1), listNames: ["all"]))])
+            [
+                .instance(
+                    InstanceAddressAndDNSInfo(
+                        InstanceAddressHashInput(label: "2", salt: 1), listNames: ["all"]))
+            ])
     }
 
     private mutating func addFrames(_ format: String, _ type: FrameType, _ frames: [ControlFrame]) throws {

@@ -133,7 +133,7 @@ extension Samples {
 
     mutating func addStatuses() throws {
         let given = given
-        let origin = TakeoverLeaseIdentity(host: "a", time: 1)
+        let origin = TakeoverLeaseID(host: "a", time: 1)
         let term = LeaseTerm(epoch: 2, holder: "b")
         let voters = LeaseVoters(hosts: ["a", "b", "c"], term: LeaseTerm(epoch: 1, holder: "a"), version: 3)
         let leases = bareAndFull(LeaseStatus(LeaseRecord(origin))) {

@@ -21,10 +21,11 @@ extension Samples {
             "certificate", [given.root, given.issuer, given.leaf, given.placement, leaf] as [Certificate],
             write: \.encoded, read: Certificate.init(canonical:))
         let root = try given.contents(.root, given.leafKey).signed(by: given.leafKey)
-        let admission = try ManagerStatement(
+        let admission = try ManagerChangeStatement(
             .admission, root: root, host: "b", hostKeyID: filled(1, 16), signedBy: given.rootKey)
         try add(
-            "trust-bundle", [given.bundle, given.bundle.applying([admission])] as [TrustBundle],
+            "trust-bundle",
+            [given.bundle, given.bundle.applyingManagerStatements([admission])] as [TrustBundle],
             write: \.encoded, read: TrustBundle.init(canonical:))
         try add("trust-grant", [given.grant])
         try add(
@@ -34,12 +35,12 @@ extension Samples {
         try add(
             "policy-key-request",
             [
-                OperatingKeyRequest(domain: given.bundle.id, key: key),
-                OperatingKeyRequest(
+                PolicyOrOperatorKeyRequest(domain: given.bundle.id, key: key),
+                PolicyOrOperatorKeyRequest(
                     domain: given.bundle.id, key: key, host: given.issuerKey.publicKey, kind: .placement,
                     former: given.placement),
             ], write: { $0.signed(by: given.operatorKey, hostIssuer: given.issuerKey) },
-            read: OperatingKeyRequest.init(canonical:))
+            read: PolicyOrOperatorKeyRequest.init(canonical:))
         let request = IssuerRequest(
             subject: .host("a"), isNamed: true, instance: given.instance,
             staticKey: given.staticKey.publicKey, signingKey: given.leafKey.publicKey, workloadVersion: "1",
@@ -59,17 +60,20 @@ extension Samples {
         let issued = IssuedCertificate(
             chain: given.chain, bundle: given.bundle, policyHead: given.head, discoveryKey: given.discoveryKey
         )
-        try add("issuer-answer", [IssuerAnswer.refused("no"), .issued(issued)])
-        let grants = bareAndFull(WorkloadNameGrant(userID: 1_000, workload: given.web)) {
+        try add("issuer-answer", [IssuerResponse.refused("no"), .issued(issued)])
+        let grants = bareAndFull(RunAsWorkloadGrant(userID: 1_000, workload: given.web)) {
             $0.executable = GrantedExecutable(digest: filled(1), interpreter: given.interpreter)
         }
         try add("issuer-grant", grants)
-        let instance = SavedProcessRights.Instance(
+        let instance = SavedProcessAuthorizations.Instance(
             id: given.instance, workload: given.web, configurationHash: filled(1))
         try add(
             "saved-rights",
-            [SavedProcessRights(processID: 1, startTime: 2, instances: [instance], grants: [grants[0]])],
-            write: \.lines, read: { try SavedProcessRights.replay(log: $0).rights.first })
+            [
+                SavedProcessAuthorizations(
+                    processID: 1, startTime: 2, instances: [instance], grants: [grants[0]])
+            ],
+            write: \.lines, read: { try SavedProcessAuthorizations.rebuild(fromLog: $0).rights.first })
         try add("saved-policy-head", [SavedPolicyHead(domain: given.bundle.id, head: given.head)])
     }
 
@@ -193,9 +197,9 @@ extension Samples {
     }
 }
 
-extension TrustGrant: CanonicalFormat {}
-extension IssuerAnswer: CanonicalFormat {}
-extension WorkloadNameGrant: CanonicalFormat {}
+extension IssuerCertificateGrant: CanonicalFormat {}
+extension IssuerResponse: CanonicalFormat {}
+extension RunAsWorkloadGrant: CanonicalFormat {}
 extension SavedPolicyHead: CanonicalFormat {}
 extension HostAdminRequest: CanonicalFormat {}
 extension HostAdminReply: CanonicalFormat {}

@@ -133,7 +133,7 @@ extension Samples {
             $0.environment = [[2]]
             $0.directory = [3]
             $0.hasTerminal = true
-            $0.probe = ServiceProbe(port: 80, path: nil)
+            $0.probe = HealthCheckPortProbe(port: 80, path: nil)
             $0.program = "main"
             $0.run = "once"
             $0.stopSignal = 15

@@ -67,7 +67,7 @@ struct CBORFieldsTests {
         #expect(try row.optionalArray(2) == [])
         #expect(refusal { try row.optionalArray(0) } == "row")
         #expect(refusal { try row.texts(1) } == "row")
-        #expect(row.parsableElements(1, as: \.asText) == ["a"])
+        #expect(row.arrayElementsSkippingInvalid(1, as: \.asText) == ["a"])
         #expect(!row.isTrue(0) && !row.isTrue(2))
     }
 }

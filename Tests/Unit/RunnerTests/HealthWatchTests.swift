@@ -9,7 +9,7 @@ import Workloads
     static let begin = InstanceSupervisorTests.begin
 
     private static func check(restarts: Bool = true) -> HealthCheck {
-        var check = HealthCheck(test: .probe(ServiceProbe(port: 80, path: "/")))
+        var check = HealthCheck(test: .probe(HealthCheckPortProbe(port: 80, path: "/")))
         check.interval = .seconds(10)
         check.timeout = .seconds(2)
         check.retries = 3

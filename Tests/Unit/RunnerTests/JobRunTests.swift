@@ -92,14 +92,14 @@ struct JobRunTests {
         var (live, again) = (spec, spec)
         live.configuration = [2]
         again.configuration = []
-        again.addSalt([1])
+        again.appendSaltToConfiguration([1])
         #expect(
-            live.jobRunID(turn: 0) == spec.jobRunID(turn: 0)
+            live.jobRunID(forTurn: 0) == spec.jobRunID(forTurn: 0)
                 && live.versionHash(restartCount: 0) != spec.versionHash(restartCount: 0))
         #expect(
             Set([
-                spec.jobRunID(turn: 0), spec.jobRunID(turn: 1), again.jobRunID(turn: 0),
-                job(.always).jobRunID(turn: 0),
+                spec.jobRunID(forTurn: 0), spec.jobRunID(forTurn: 1), again.jobRunID(forTurn: 0),
+                job(.always).jobRunID(forTurn: 0),
             ])
             .count == 4)
     }

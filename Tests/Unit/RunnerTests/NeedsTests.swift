@@ -8,7 +8,7 @@ import Workloads
 
 @Suite("Needs on one host") struct NeedsTests {
     static func check() -> HealthCheck {
-        var check = HealthCheck(test: .probe(ServiceProbe(port: 1, path: nil)))
+        var check = HealthCheck(test: .probe(HealthCheckPortProbe(port: 1, path: nil)))
         check.interval = .seconds(1)
         check.restarts = false
         return check

@@ -9,7 +9,7 @@ import Workloads
     private static let (web, begin) = (InstanceSupervisorTests.web, InstanceSupervisorTests.begin)
 
     private static func check(_ port: UInt16) -> HealthCheck {
-        var check = HealthCheck(test: .probe(ServiceProbe(port: port, path: nil)))
+        var check = HealthCheck(test: .probe(HealthCheckPortProbe(port: port, path: nil)))
         check.interval = .seconds(1)
         check.retries = 2
         check.startInterval = .seconds(1)

@@ -8,7 +8,7 @@ import Workloads
     private static let begin = InstanceSupervisorTests.begin
     private static let web = InstanceSupervisorTests.web
 
-    private static func spec(_ overlap: Schedule.OverlapPolicy) throws -> WorkloadSpec {
+    private static func spec(_ overlap: Schedule.RunOverlapPolicy) throws -> WorkloadSpec {
         var spec = InstanceSupervisorTests.spec()
         try spec.schedule.parseSetting("@hourly")
         spec.schedule.overlap = overlap
@@ -45,7 +45,7 @@ import Workloads
     }
 
     /// A supervisor whose workload runs as process 10, by its schedule.
-    private static func running(_ overlap: Schedule.OverlapPolicy) throws -> InstanceSupervisor {
+    private static func running(_ overlap: Schedule.RunOverlapPolicy) throws -> InstanceSupervisor {
         var supervisor = InstanceSupervisor()
         #expect(
             supervisor.ensureRunning(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin)

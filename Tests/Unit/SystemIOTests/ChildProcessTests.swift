@@ -22,7 +22,8 @@ struct ChildProcessTests {
 
     @Test("a program reads a pipe until the caller closes it")
     func input() throws {
-        let child = try #require(ChildProcess(["sh", "-c", "exit $(cat)"]).spawn(piping: STDIN_FILENO))
+        let child = try #require(
+            ChildProcess(["sh", "-c", "exit $(cat)"]).spawnWithPipe(onStandardStream: STDIN_FILENO))
         #expect(FileBytes.write(Array("7".utf8), to: child.pipe))
         #expect(ChildProcess.reapIfEnded(child.process) == nil)
         close(child.pipe)

@@ -30,9 +30,9 @@ final class ConnectedPair {
 
     @Test("every socket is close-on-exec, blocks as asked, and knows its ends", arguments: [true, false])
     func connection(isBlocking: Bool) throws {
-        let listener = try #require(Socket.listening(at: loopback, backlog: 1, isBlocking: isBlocking))
+        let listener = try #require(Socket.makeListening(at: loopback, backlog: 1, isBlocking: isBlocking))
         let endpoint = try #require(Socket.localEndpoint(of: listener))
-        let client = try #require(Socket.connected(to: endpoint, isBlocking: isBlocking))
+        let client = try #require(Socket.makeConnected(to: endpoint, isBlocking: isBlocking))
         #expect(Poll.wait(for: .input(listener), milliseconds: 60_000) == .ready)
         let server = try #require(
             isBlocking ? Socket.acceptBlocking(from: listener) : Socket.accept(from: listener)?.socket)
@@ -47,22 +47,22 @@ final class ConnectedPair {
 
     @Test("a failure leaves its reason in errno")
     func failures() throws {
-        let taken = try #require(Socket.bound(to: loopback, isBlocking: true))
+        let taken = try #require(Socket.makeBound(to: loopback, isBlocking: true))
         defer { close(taken) }
         let endpoint = try #require(Socket.localEndpoint(of: taken))
         func code(_ socket: Int32?) -> Int32 { socket == nil ? errno : 0 }
-        #expect(code(Socket.connected(to: endpoint, isBlocking: true)) == ECONNREFUSED)
-        #expect(code(Socket.listening(at: endpoint, backlog: 1, isBlocking: true)) == EADDRINUSE)
+        #expect(code(Socket.makeConnected(to: endpoint, isBlocking: true)) == ECONNREFUSED)
+        #expect(code(Socket.makeListening(at: endpoint, backlog: 1, isBlocking: true)) == EADDRINUSE)
         #expect(
-            code(Socket.connected(to: "/" + String(repeating: "n", count: 200), isBlocking: true))
+            code(Socket.makeConnected(to: "/" + String(repeating: "n", count: 200), isBlocking: true))
                 == ENAMETOOLONG)
     }
 
     @Test("an aborted connection is reset")
     func reset() throws {
-        let listener = try #require(Socket.listening(at: loopback, backlog: 1, isBlocking: true))
+        let listener = try #require(Socket.makeListening(at: loopback, backlog: 1, isBlocking: true))
         let endpoint = try #require(Socket.localEndpoint(of: listener))
-        let client = try #require(Socket.connected(to: endpoint, isBlocking: true))
+        let client = try #require(Socket.makeConnected(to: endpoint, isBlocking: true))
         defer { for socket in [listener, client] { close(socket) } }
         let (server, source) = try #require(Socket.accept(from: listener))
         #expect(source == Socket.localEndpoint(of: client))
@@ -83,8 +83,8 @@ final class ConnectedPair {
         let directory = try #require(made)
         let path = directory + "/socket"
         defer { for name in [path, directory] { remove(name) } }
-        let listener = try #require(Socket.listening(at: path, .packets, backlog: 1, isBlocking: true))
-        let client = try #require(Socket.connected(to: path, .packets, isBlocking: true))
+        let listener = try #require(Socket.makeListening(at: path, .packets, backlog: 1, isBlocking: true))
+        let client = try #require(Socket.makeConnected(to: path, .packets, isBlocking: true))
         defer { for socket in [listener, client] { close(socket) } }
         #expect(Socket.peerCredentials(of: client)?.process == getpid() && Socket.peerIsOwnUserOrRoot(client))
         #expect(Socket.peerEndpoint(of: client) == nil && !Socket.peerIsOwnUserOrRoot(-1))
@@ -106,7 +106,7 @@ final class ConnectedPair {
 
     @Test("a datagram arrives with its sender, cut at the limit")
     func datagrams() throws {
-        let socket = try #require(Socket.bound(to: loopback, .datagrams, isBlocking: true))
+        let socket = try #require(Socket.makeBound(to: loopback, .datagrams, isBlocking: true))
         defer { close(socket) }
         let endpoint = try #require(Socket.localEndpoint(of: socket))
         var buffer: [UInt8] = [0, 0, 0]

@@ -49,9 +49,10 @@ struct FrozenOrderTests {
 
     @Test("only volumes whose names and layout mesh itself produces count as generated")
     func generated() {
-        let directory = "configmap-web" + GeneratedVolume.nameSuffix(forFiles: ["a.conf", "b/c.conf"])
+        let directory =
+            "configmap-web" + GeneratedVolumeNaming.hashSuffix(forFilePaths: ["a.conf", "b/c.conf"])
         let own = [
-            [GeneratedVolume.volumeName(forFile: "/etc/a")], ["secrets.key"], ["configs.a.web"],
+            [GeneratedVolumeNaming.volumeName(forFile: "/etc/a")], ["secrets.key"], ["configs.a.web"],
             ["secret-tls.key"],
             [directory + "/b/c.conf", directory + "/a.conf"],
         ]
@@ -62,7 +63,8 @@ struct FrozenOrderTests {
         for names in own + users {
             let files = names.map(file)
             #expect(
-                GeneratedVolume.isGenerated(files[0].volume, with: files) == own.contains(names), "\(names)")
+                GeneratedVolumeNaming.isGeneratedVolume(named: files[0].volume, files: files)
+                    == own.contains(names), "\(names)")
         }
     }
 

@@ -1,6 +1,6 @@
 import Primitives
 
-package enum CertificateError: VersionedFieldsError, Equatable, Sendable, CustomStringConvertible {
+package enum CertificateError: VersionedFieldsDecodingError, Equatable, Sendable, CustomStringConvertible {
     /// The certificate has more than `Limits.certificateBytesMaximum` bytes.
     case tooLong(Int)
     case malformed(CBORError)
@@ -20,7 +20,7 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
             "the certificate has the critical field \(key), which this version doesn't know: update mesh"
         case .needsReader(let version):
             "the certificate requires format version \(version), but this release supports"
-                + " \(StructureVersion.current): update mesh"
+                + " \(WireFormatVersion.current): update mesh"
         }
     }
 }

@@ -42,7 +42,7 @@ package struct CertificateContents: Hashable, Sendable {
     }
 
     /// The right of the certified instance to hold a replica of its workload's state store.
-    package struct ReplicaAssignment: Hashable, Sendable {
+    package struct ReplicaSlotGrant: Hashable, Sendable {
         /// The replica group's 16-byte id, which all replicas of the group share.
         package var group: [UInt8]
         package var slot: UInt32
@@ -72,7 +72,7 @@ package struct CertificateContents: Hashable, Sendable {
     package var labels: [String: String] = [:]
     /// The names of the topics on which the subject may announce itself.
     package var topics: [String] = []
-    package var replica: ReplicaAssignment?
+    package var replica: ReplicaSlotGrant?
     package var executable: AttestedExecutable?
     /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
@@ -82,7 +82,7 @@ package struct CertificateContents: Hashable, Sendable {
 
     /// The `keyID` of the key that signed the certificate. `signed(by:)` sets this field.
     package internal(set) var issuerKeyID: [UInt8] = []
-    package internal(set) var version = StructureVersion()
+    package internal(set) var version = WireFormatVersion()
     /// Fields from a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
 
@@ -141,7 +141,7 @@ extension CertificateContents {
 
     /// Returns the canonical encoding that is signed. Empty and absent values are omitted.
     func encodedBody() -> [UInt8] {
-        var written = VersionedFields(version: version, unknown: unknown)
+        var written = VersionedCBORFields(version: version, unknown: unknown)
         written.known[FieldKey.kind] = .unsigned(kind.rawValue)
         written.known[FieldKey.subject] = .text(identity?.description ?? "spiffe://\(trustDomain)")
         written.known[FieldKey.instance] = instance.map { .bytes($0.bytes) }
@@ -170,9 +170,9 @@ extension CertificateContents {
     }
 
     init(body: [UInt8]) throws(CertificateError) {
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
+            read = try VersionedCBORFields(
                 canonical: body, of: "certificate", keys: FieldKey.kind...FieldKey.names,
                 later: [FieldKey.interpreter, FieldKey.hostKeyID])
         } catch { throw CertificateError(error) }
@@ -241,7 +241,7 @@ extension CertificateContents {
         }
         if let item = fields[FieldKey.replica] {
             let parts = try CBORFields(array: item, of: "replica", count: 2)
-            replica = try ReplicaAssignment(group: parts.bytes(0, count: 16), slot: parts.integer(1))
+            replica = try ReplicaSlotGrant(group: parts.bytes(0, count: 16), slot: parts.integer(1))
         }
         if let item = fields[FieldKey.executable] {
             let parts = try CBORFields(array: item, of: "executable", count: 2)

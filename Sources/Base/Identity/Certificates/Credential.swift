@@ -8,13 +8,13 @@ package struct Credential: Sendable {
     package var bundle: TrustBundle
     package var staticKey: X25519KeyPair
     package var signingKey: SigningKeyPair
-    package var policyHead: PolicyHead
+    package var policyHead: PolicyEpochAndHash
     /// A secret key of the domain. Topic IDs and the preambles of Noise XX handshakes are derived from this key.
     package var discoveryKey: DiscoveryKey
 
     package init(
         certificate: Certificate, chain: [Certificate], bundle: TrustBundle, staticKey: X25519KeyPair,
-        signingKey: SigningKeyPair, policyHead: PolicyHead, discoveryKey: DiscoveryKey
+        signingKey: SigningKeyPair, policyHead: PolicyEpochAndHash, discoveryKey: DiscoveryKey
     ) {
         self.certificate = certificate
         self.chain = chain

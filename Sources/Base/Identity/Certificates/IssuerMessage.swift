@@ -68,7 +68,7 @@ package struct IssuerRequest: Hashable, Sendable {
 }
 
 /// The issuer's answer to a certificate request.
-package enum IssuerAnswer: Hashable, Sendable {
+package enum IssuerResponse: Hashable, Sendable {
     case issued(IssuedCertificate)
     /// The request was refused. The reason appears in the log and in the launcher's error message.
     case refused(String)
@@ -77,11 +77,12 @@ package enum IssuerAnswer: Hashable, Sendable {
 package struct IssuedCertificate: Hashable, Sendable {
     package var chain: CertificateChain
     package var bundle: TrustBundle
-    package var policyHead: PolicyHead
+    package var policyHead: PolicyEpochAndHash
     package var discoveryKey: DiscoveryKey
 
     package init(
-        chain: CertificateChain, bundle: TrustBundle, policyHead: PolicyHead, discoveryKey: DiscoveryKey
+        chain: CertificateChain, bundle: TrustBundle, policyHead: PolicyEpochAndHash,
+        discoveryKey: DiscoveryKey
     ) {
         self.chain = chain
         self.bundle = bundle
@@ -121,7 +122,7 @@ extension IssuerRequest {
     }
 
     private func encodedBody() -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         switch subject {
         case .host(let host): written.known[FieldKey.host] = .text(host)
         case .workload(let workload):
@@ -151,9 +152,9 @@ extension IssuerRequest {
         do {
             signed = try SignedBytes(canonical: bytes)
         } catch { throw .malformed(CertificateError(error)) }
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
+            read = try VersionedCBORFields(
                 canonical: signed.body, of: "certificate request", keys: FieldKey.host...FieldKey.replicaSlot,
                 later: [FieldKey.interpreter, FieldKey.isKept, FieldKey.isDraining])
         } catch { throw .malformed(CertificateError(error)) }
@@ -210,7 +211,7 @@ extension IssuerRequest {
 
 // MARK: - The answer's encoding
 
-extension IssuerAnswer {
+extension IssuerResponse {
     private enum FieldKey {
         static let refusal: UInt64 = 2
         static let leaf: UInt64 = 3
@@ -222,7 +223,7 @@ extension IssuerAnswer {
     }
 
     package func encoded() -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         switch self {
         case .refused(let reason): written.known[FieldKey.refusal] = .text(reason)
         case .issued(let issued):
@@ -239,15 +240,15 @@ extension IssuerAnswer {
     /// Parses an answer without verifying its certificates.
     package init(canonical bytes: [UInt8]) throws(IssuerMessageError) {
         do throws(CertificateError) {
-            let read: VersionedFields
+            let read: VersionedCBORFields
             do {
-                read = try VersionedFields(
+                read = try VersionedCBORFields(
                     canonical: bytes, of: "issuer's answer", keys: FieldKey.refusal...FieldKey.discoveryKey)
             } catch { throw CertificateError(error) }
             if let reason = read.known[FieldKey.refusal]?.asText {
                 self = .refused(reason)
             } else {
-                self = .issued(try IssuerAnswer.decodeIssuedCertificate(read.known))
+                self = .issued(try IssuerResponse.decodeIssuedCertificate(read.known))
             }
         } catch { throw .malformed(error) }
     }
@@ -258,13 +259,13 @@ extension IssuerAnswer {
         let leaf: [UInt8]
         let issuer: [UInt8]
         let bundle: [UInt8]
-        let head: PolicyHead?
+        let head: PolicyEpochAndHash?
         let key: DiscoveryKey?
         do {
             leaf = try fields.bytes(FieldKey.leaf, "leaf")
             issuer = try fields.bytes(FieldKey.issuer, "issuer")
             bundle = try fields.bytes(FieldKey.bundle, "trust bundle")
-            head = PolicyHead(
+            head = PolicyEpochAndHash(
                 epoch: try fields.unsigned(FieldKey.policyEpoch, "policy epoch"),
                 hash: try fields.bytes(FieldKey.policyHash, "policy hash"))
             key = DiscoveryKey(try fields.bytes(FieldKey.discoveryKey, "discovery key"))

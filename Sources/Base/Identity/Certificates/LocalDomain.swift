@@ -65,14 +65,14 @@ extension IssuerKeyMaterial {
     /// so that the signing root can renew the certificate first.
     package func shouldSelfRenewIssuer(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
-        if bundle.roster.mayDropRemovedRootSoon(issuerCertificate.issuerKeyID) { return true }
+        if bundle.roster.isRemovedRootNearEviction(issuerCertificate.issuerKeyID) { return true }
         let life = CertificateLifetime(of: issuerCertificate)
         let due: WallTime = life.renewalTime(at: now)
         return now >= (rootKey == nil && due == life.midpoint ? life.renewalByAnyManagerTime : due)
     }
 
     /// The component that is inconsistent with the others, and a description of the problem; nil if all are consistent.
-    package var inconsistency: (part: Component, problem: String)? {
+    package var inconsistency: (part: KeyMaterialPart, problem: String)? {
         guard issuerCertificate.kind == .issuer, issuerCertificate.trustDomain == bundle.trustDomain,
             bundle.roots.contains(where: { issuerCertificate.isSigned(by: $0.signingKey) })
         else {
@@ -87,7 +87,7 @@ extension IssuerKeyMaterial {
         return nil
     }
 
-    package enum Component: Sendable { case issuerKey, issuerCertificate, rootKey }
+    package enum KeyMaterialPart: Sendable { case issuerKey, issuerCertificate, rootKey }
 }
 
 extension WorkloadName {

@@ -16,7 +16,7 @@
 //
 //   The roster has to fit into a trust bundle and into a handshake. Once the roster is full, the root that was removed earliest
 //   is dropped, along with the keys that it still certified. Hosts replace their certificates before that
-//   (`mayDropRemovedRootSoon`).
+//   (`isRemovedRootNearEviction`).
 
 import Primitives
 
@@ -24,7 +24,7 @@ package struct ManagerRoster: Hashable, Sendable {
     /// The roots that are trusted without an admission statement: the domain's first root, and its successor in a root rotation.
     package private(set) var founding: [Certificate]
     /// The valid statements, in the order in which this host accepted them.
-    package private(set) var statements: [ManagerStatement] = []
+    package private(set) var statements: [ManagerChangeStatement] = []
     /// The key ids of the roots that were permanently dropped from the roster, newest last.
     private var forgotten: [[UInt8]] = []
 
@@ -33,20 +33,20 @@ package struct ManagerRoster: Hashable, Sendable {
     // MARK: Derived state
 
     /// The admission or takeover statement of each current manager.
-    package var managers: [ManagerStatement] {
-        ManagerRoster.firstPerSubject(statements.filter { $0.admitsRoot && !isRootRemoved($0.subject) })
+    package var managers: [ManagerChangeStatement] {
+        ManagerRoster.uniquedBySubject(statements.filter { $0.admitsRoot && !isRootRemoved($0.subject) })
     }
 
     /// For each standby (a host that may take over as manager), the statement that made it one.
-    package var standbys: [ManagerStatement] {
-        ManagerRoster.firstPerSubject(
+    package var standbys: [ManagerChangeStatement] {
+        ManagerRoster.uniquedBySubject(
             statements.filter {
                 $0.kind == .standby && !isRootRemoved($0.subject) && !isRootActive($0.subject)
             })
     }
 
-    package var removals: [ManagerStatement] {
-        ManagerRoster.firstPerSubject(statements.filter { $0.kind == .removal })
+    package var removals: [ManagerChangeStatement] {
+        ManagerRoster.uniquedBySubject(statements.filter { $0.kind == .removal })
     }
 
     /// Returns whether the root certificate with this key ID is known and not removed, and so may sign.
@@ -59,13 +59,13 @@ package struct ManagerRoster: Hashable, Sendable {
     }
 
     /// Returns whether the statement that removed `root` lists `key` among the keys that stay valid.
-    package func isKeyStillCertified(_ key: [UInt8], byRemovedRoot root: [UInt8]) -> Bool {
+    package func isKeyKeptValid(_ key: [UInt8], afterRemovalOfRoot root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
 
     /// Returns whether `root` has been removed, and may soon be dropped from the roster for lack of space. That is the case if
     /// replacing two more managers could fill the roster.
-    package func mayDropRemovedRootSoon(_ root: [UInt8]) -> Bool {
+    package func isRemovedRootNearEviction(_ root: [UInt8]) -> Bool {
         guard isRootRemoved(root) else { return false }
         // Replacing a manager adds a removal, an admission, and possibly a standby statement.
         let largest: Int = statements.map(\.encoded.count).max() ?? 0
@@ -98,7 +98,7 @@ package struct ManagerRoster: Hashable, Sendable {
             ?? founding.first { $0.signingKey.keyID == root }
     }
 
-    private static func firstPerSubject(_ statements: [ManagerStatement]) -> [ManagerStatement] {
+    private static func uniquedBySubject(_ statements: [ManagerChangeStatement]) -> [ManagerChangeStatement] {
         var seen: Set<[UInt8]> = []
         return statements.filter { seen.insert($0.subject).inserted }
     }
@@ -110,20 +110,20 @@ package struct ManagerRoster: Hashable, Sendable {
     /// - Parameter accepts: returns whether this host accepts a takeover statement, given the roster as updated so far.
     /// - Returns: the number of accepted statements.
     @discardableResult
-    package mutating func acceptValidStatements(
-        _ offered: [ManagerStatement],
-        acceptsTakeover accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
+    package mutating func mergeValidStatements(
+        _ offered: [ManagerChangeStatement],
+        acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) -> Int {
         var left = offered
         while true {
             let count = left.count
-            left = left.filter { !acceptIfValid($0, accepts) }
+            left = left.filter { !addStatementIfValid($0, accepts) }
             if left.count == count { return offered.count - count }
         }
     }
 
-    private mutating func acceptIfValid(
-        _ statement: ManagerStatement, _ accepts: (ManagerStatement, ManagerRoster) -> Bool
+    private mutating func addStatementIfValid(
+        _ statement: ManagerChangeStatement, _ accepts: (ManagerChangeStatement, ManagerRoster) -> Bool
     ) -> Bool {
         guard !statements.contains(where: { $0.id == statement.id }), !forgotten.contains(statement.subject),
             statement.root.trustDomain == roots.first?.trustDomain
@@ -131,25 +131,26 @@ package struct ManagerRoster: Hashable, Sendable {
         switch statement.kind {
         case .takeover:
             guard statement.signer == statement.subject, statement.isSigned(by: statement.root.signingKey),
-                isPreservedByRemoval(statement)
+                isStillValidAfterSignerRemoval(statement)
                     || !isRootRemoved(statement.subject) && accepts(statement, self)
             else { return false }
         case .admission, .standby, .removal:
-            guard let signer = rootCertificate(withKeyID: statement.signer), !isVoid(statement),
+            guard let signer = rootCertificate(withKeyID: statement.signer),
+                !isVoidedBySignerRemoval(statement),
                 statement.kind != .removal || statement.signer != statement.subject,
                 statement.isSigned(by: signer.signingKey)
             else { return false }
         }
         var next = self
         next.statements.append(statement)
-        if statement.kind == .removal { next.dropUnanchoredStatements() }
+        if statement.kind == .removal { next.dropStatementsWithoutTrustChain() }
         guard next.statements.last?.id == statement.id, next.trimToSizeLimit() else { return false }
         self = next
         return true
     }
 
     /// Returns whether `statement` is invalid because its signer was removed, and the removal doesn't list it as staying valid.
-    private func isVoid(_ statement: ManagerStatement) -> Bool {
+    private func isVoidedBySignerRemoval(_ statement: ManagerChangeStatement) -> Bool {
         statements.contains {
             $0.kind == .removal && $0.subject == statement.signer && !$0.kept.contains(statement.id)
         }
@@ -157,17 +158,18 @@ package struct ManagerRoster: Hashable, Sendable {
 
     /// Returns whether the signer of `statement` was removed, but the removing manager vouched for the statement by listing it as
     /// staying valid.
-    private func isPreservedByRemoval(_ statement: ManagerStatement) -> Bool {
-        isRootRemoved(statement.signer) && !isVoid(statement)
+    private func isStillValidAfterSignerRemoval(_ statement: ManagerChangeStatement) -> Bool {
+        isRootRemoved(statement.signer) && !isVoidedBySignerRemoval(statement)
     }
 
     /// Drops the statements whose chain of signers doesn't lead back to a founding root or a takeover statement. Roots that were
     /// admitted only by each other are thus dropped together.
-    private mutating func dropUnanchoredStatements() {
+    private mutating func dropStatementsWithoutTrustChain() {
         var members = Set(founding.map(\.signingKey.keyID) + forgotten)
         var standing: Set<[UInt8]> = []
         while let next = statements.first(where: {
-            !standing.contains($0.id) && ($0.kind == .takeover || members.contains($0.signer)) && !isVoid($0)
+            !standing.contains($0.id) && ($0.kind == .takeover || members.contains($0.signer))
+                && !isVoidedBySignerRemoval($0)
         }) {
             standing.insert(next.id)
             if next.admitsRoot { members.insert(next.subject) }
@@ -183,12 +185,12 @@ package struct ManagerRoster: Hashable, Sendable {
         else { return false }
         while encodedSize > Limits.managerRosterBytesMaximum {
             guard let oldest = removals.first(where: { $0.subject != last.subject }) else { return false }
-            dropRootPermanently(oldest.subject)
+            evictRootPermanently(keyID: oldest.subject)
         }
         return true
     }
 
-    private mutating func dropRootPermanently(_ root: [UInt8]) {
+    private mutating func evictRootPermanently(keyID root: [UInt8]) {
         statements.removeAll { $0.subject == root }
         founding.removeAll { $0.signingKey.keyID == root }
         forgotten = (forgotten + [root]).suffix(Limits.managerForgottenMaximum)
@@ -197,7 +199,7 @@ package struct ManagerRoster: Hashable, Sendable {
     /// Replaces the founding roots, as one stage of a root rotation. Managers stay in the roster even if a replaced root admitted them.
     mutating func replaceFoundingRoots(with roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
-            dropRootPermanently(root.signingKey.keyID)
+            evictRootPermanently(keyID: root.signingKey.keyID)
         }
         founding = roots
     }
@@ -218,7 +220,7 @@ extension ManagerRoster {
         let lists = item.asArray?.prefix(3).compactMap { $0.asArray?.compactMap(\.asBytes) }
         guard let lists, lists.count == 3 else { throw .invalid(field: "managers") }
         founding = try lists[0].map(Certificate.init(canonical:))
-        statements = try lists[1].map(ManagerStatement.init(canonical:))
+        statements = try lists[1].map(ManagerChangeStatement.init(canonical:))
         forgotten = lists[2]
     }
 }

@@ -6,9 +6,9 @@ import Primitives
 package struct SavedPolicyHead: Hashable, Sendable {
     /// The domain that the head belongs to. Another domain that uses the same disk starts without a head.
     package let domain: TrustDomainID
-    package let head: PolicyHead
+    package let head: PolicyEpochAndHash
 
-    package init(domain: TrustDomainID, head: PolicyHead) {
+    package init(domain: TrustDomainID, head: PolicyEpochAndHash) {
         self.domain = domain
         self.head = head
     }
@@ -24,7 +24,7 @@ package struct SavedPolicyHead: Hashable, Sendable {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "saved policy head", count: 4)
         try fields.require(fields[0] == .unsigned(SavedPolicyHead.version))
         domain = try fields.bytes(1, as: TrustDomainID.init)
-        head = try fields.bytes(3) { PolicyHead(epoch: try fields.unsigned(2), hash: $0) }
+        head = try fields.bytes(3) { PolicyEpochAndHash(epoch: try fields.unsigned(2), hash: $0) }
     }
 
     private static let version: UInt64 = 1

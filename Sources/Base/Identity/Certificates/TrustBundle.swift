@@ -36,7 +36,9 @@ package struct TrustBundle: Hashable, Sendable {
 
     /// Returns the next version of this bundle, with `roots` as its founding roots (those trusted without an admission
     /// statement). The roots of managers that were admitted later remain.
-    package func nextBundle(foundingRoots roots: [Certificate]) throws(CertificateError) -> TrustBundle {
+    package func nextBundle(replacingFoundingRootsWith roots: [Certificate]) throws(CertificateError)
+        -> TrustBundle
+    {
         var next = roster
         next.replaceFoundingRoots(with: roots)
         return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
@@ -44,12 +46,12 @@ package struct TrustBundle: Hashable, Sendable {
 
     /// Returns the bundle with the valid statements applied, or this bundle if none is valid. The sequence number increases by
     /// one per statement, so that hosts that have received the same statements have the same number.
-    package func applying(
-        _ statements: [ManagerStatement],
-        acceptsTakeover accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
+    package func applyingManagerStatements(
+        _ statements: [ManagerChangeStatement],
+        acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in false }
     ) throws(CertificateError) -> TrustBundle {
         var next = roster
-        let count = next.acceptValidStatements(statements, acceptsTakeover: accepts)
+        let count = next.mergeValidStatements(statements, acceptsTakeover: accepts)
         guard count > 0 else { return self }
         return try TrustBundle(
             trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
@@ -61,16 +63,16 @@ package struct TrustBundle: Hashable, Sendable {
     private init(
         trustDomain: String, sequence: UInt64, firstID: TrustDomainID?, roster: ManagerRoster
     ) throws(CertificateError) {
-        var written = VersionedFields()
-        written.known[FieldKey.trustDomain] = .text(trustDomain)
-        written.known[FieldKey.sequence] = .unsigned(sequence)
+        var written = VersionedCBORFields()
+        written.known[CBORFieldKey.trustDomain] = .text(trustDomain)
+        written.known[CBORFieldKey.sequence] = .unsigned(sequence)
         // List at most eight roots in the `roots` field, because earlier releases read no more than that. Current releases take
         // all roots from the `roster` field.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
-        written.known[FieldKey.roots] = .byteStrings(roots.map(\.encoded))
-        written.known[FieldKey.roster] = roster.item
-        written.known[FieldKey.firstID] = firstID.map { .bytes($0.bytes) }
+        written.known[CBORFieldKey.roots] = .byteStrings(roots.map(\.encoded))
+        written.known[CBORFieldKey.roster] = roster.item
+        written.known[CBORFieldKey.firstID] = firstID.map { .bytes($0.bytes) }
         try self.init(canonical: written.encoded())
     }
 }
@@ -78,7 +80,7 @@ package struct TrustBundle: Hashable, Sendable {
 // MARK: - Encoding
 
 extension TrustBundle {
-    private enum FieldKey {
+    private enum CBORFieldKey {
         static let trustDomain: UInt64 = 2
         static let sequence: UInt64 = 3
         static let roots: UInt64 = 4
@@ -89,24 +91,24 @@ extension TrustBundle {
 
     package init(canonical bytes: [UInt8]) throws(CertificateError) {
         guard bytes.count <= Limits.trustBundleBytesMaximum else { throw .tooLong(bytes.count) }
-        let read: VersionedFields
+        let read: VersionedCBORFields
         do {
-            read = try VersionedFields(
-                canonical: bytes, of: "trust bundle", keys: FieldKey.trustDomain...FieldKey.firstID,
-                later: [FieldKey.roster]
+            read = try VersionedCBORFields(
+                canonical: bytes, of: "trust bundle", keys: CBORFieldKey.trustDomain...CBORFieldKey.firstID,
+                later: [CBORFieldKey.roster]
             )
         } catch { throw CertificateError(error) }
         let rootBytes: [[UInt8]]
         do {
-            trustDomain = try read.known.text(FieldKey.trustDomain, "trust domain")
-            sequence = try read.known.unsigned(FieldKey.sequence, "sequence")
-            rootBytes = try read.known.byteStrings(FieldKey.roots, "roots")
-            id = try TrustBundle.domainID(
-                sequence: sequence, firstID: read.known[FieldKey.firstID], of: bytes)
+            trustDomain = try read.known.text(CBORFieldKey.trustDomain, "trust domain")
+            sequence = try read.known.unsigned(CBORFieldKey.sequence, "sequence")
+            rootBytes = try read.known.byteStrings(CBORFieldKey.roots, "roots")
+            id = try TrustBundle.decodeDomainID(
+                sequence: sequence, firstIDField: read.known[CBORFieldKey.firstID], encodedBundle: bytes)
         } catch { throw CertificateError(error) }
         guard TrustDomain.isValidName(trustDomain) else { throw .invalid(field: "trust domain") }
         let listed = try TrustBundle.decodeRoots(rootBytes, of: trustDomain)
-        if let item = read.known[FieldKey.roster] {
+        if let item = read.known[CBORFieldKey.roster] {
             roster = try ManagerRoster(item)
         } else {
             roster = ManagerRoster(founding: listed)
@@ -116,8 +118,8 @@ extension TrustBundle {
         encoded = bytes
     }
 
-    private static func domainID(
-        sequence: UInt64, firstID: CBOR?, of bytes: [UInt8]
+    private static func decodeDomainID(
+        sequence: UInt64, firstIDField firstID: CBOR?, encodedBundle bytes: [UInt8]
     ) throws(CBORError) -> TrustDomainID {
         switch (sequence, firstID) {
         case (1, nil):
@@ -192,14 +194,14 @@ extension TrustBundle {
     /// lifetime has passed, if the certificate isn't valid yet at `now`, or if its root may soon be dropped from the bundle.
     package func isDueForRenewal(_ certificate: Certificate, at now: WallTime) -> Bool {
         now >= CertificateLifetime(of: certificate).renewalTime(at: now)
-            || roster.mayDropRemovedRootSoon(certificate.issuerKeyID)
+            || roster.isRemovedRootNearEviction(certificate.issuerKeyID)
     }
 
     /// Returns whether the certificate's root was removed, and the removal doesn't list the certificate's key as still valid.
     package func isVoidedByRootRemoval(_ certificate: Certificate) -> Bool {
         roster.isRootRemoved(certificate.issuerKeyID)
-            && !roster.isKeyStillCertified(
-                certificate.signingKey.keyID, byRemovedRoot: certificate.issuerKeyID)
+            && !roster.isKeyKeptValid(
+                certificate.signingKey.keyID, afterRemovalOfRoot: certificate.issuerKeyID)
     }
 
     /// Verifies that the domain trusts the chain at `now`, and returns the identity that it proves.

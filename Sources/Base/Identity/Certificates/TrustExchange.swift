@@ -27,7 +27,7 @@ package struct IssuerCertificateRequest: Hashable, Sendable {
 
     /// Returns the encoded request, signed with the issuer's key to prove that the host holds it.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[FieldKey.host] = .text(host)
         written.known[FieldKey.issuerKey] = .bytes(issuerKey.bytes)
         return SignedBytes(body: written.encoded(), context: .trustRequest, signedBy: key).encoded()
@@ -49,7 +49,7 @@ package struct IssuerCertificateRequest: Hashable, Sendable {
 }
 
 /// The answer to an `IssuerCertificateRequest`: the trust bundle, the discovery key, and the host's issuer certificate.
-package struct TrustGrant: Hashable, Sendable {
+package struct IssuerCertificateGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey
     package let issuer: Certificate

@@ -50,8 +50,8 @@ extension NoiseHash {
     /// Writes the HMAC (RFC 2104) of `first` followed by the optional byte `last`. The key must not be longer than a block.
     ///
     /// Intermediate values are zeroed afterwards.
-    package static func authenticationCode(
-        key: UnsafeRawBufferPointer, _ first: UnsafeRawBufferPointer, _ last: UInt8?,
+    package static func hmac(
+        key: UnsafeRawBufferPointer, message first: UnsafeRawBufferPointer, trailingByte last: UInt8?,
         into out: UnsafeMutableRawBufferPointer
     ) {
         precondition(key.count <= blockByteCount && first.count <= 64)
@@ -86,7 +86,7 @@ extension NoiseHash {
     ) -> [SecretBytes] {
         withZeroedScratchBuffer(count: hashByteCount) { temporaryKey in
             chainingKey.withUnsafeBytes {
-                authenticationCode(key: $0, input, nil, into: temporaryKey)
+                hmac(key: $0, message: input, trailingByte: nil, into: temporaryKey)
             }
             var outputs: [SecretBytes] = []
             for number in 1...outputCount {
@@ -95,10 +95,10 @@ extension NoiseHash {
                     SecretBytes(count: hashByteCount) { out in
                         let key = UnsafeRawBufferPointer(temporaryKey)
                         guard let previous else {
-                            return authenticationCode(key: key, .empty, number, into: out)
+                            return hmac(key: key, message: .empty, trailingByte: number, into: out)
                         }
                         previous.withUnsafeBytes {
-                            authenticationCode(key: key, $0, number, into: out)
+                            hmac(key: key, message: $0, trailingByte: number, into: out)
                         }
                     })
             }

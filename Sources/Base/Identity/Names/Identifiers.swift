@@ -41,7 +41,7 @@ package struct DNSQueryID: Hashable, Sendable {
 
 /// Identifies a held connection attempt or datagram: the workload sent it, it found no listener, and it now waits for the core
 /// logic's decision. The I/O layer assigns the number.
-package struct HeldDialID: Hashable, Sendable {
+package struct HeldConnectionAttemptID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
 }

@@ -2,14 +2,14 @@
 package enum ReplicaGroupID {
     /// Returns the group id for a workload's eventually consistent state. All replicas of one identity form a group, so the id is
     /// derived from the identity: 16 bytes of BLAKE2b, keyed with the domain's id.
-    package static func eventual(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
+    package static func forEventualState(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)
     }
 
     /// Returns the group ID that replicas of a workload's strongly consistent state write in their files. The ID differs from
     /// that of an eventually consistent state, so that the two kinds of replica don't mix up their files.
-    package static func strong(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
+    package static func forStrongState(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 strong state \(workload.description)".utf8), key: domain.bytes, count: 16)
     }

@@ -3,30 +3,33 @@ import Primitives
 /// The names of discovery topics: `svc/NAMESPACE/NAME` for the sidecars of a workload that serves, `state/NAMESPACE/NAME` for the
 /// replicas of its state, and `channels/NAMESPACE` for workloads that subscribe to other workloads' channels.
 package enum TopicName {
-    package static func service(_ workload: WorkloadName) -> String {
+    package static func serviceTopic(for workload: WorkloadName) -> String {
         "svc/\(workload.namespace)/\(workload.name)"
     }
 
-    package static func state(_ workload: WorkloadName) -> String {
+    package static func stateTopic(for workload: WorkloadName) -> String {
         "state/\(workload.namespace)/\(workload.name)"
     }
 
-    package static func channels(_ namespace: String) -> String { "channels/\(namespace)" }
+    package static func channelsTopic(forNamespace namespace: String) -> String { "channels/\(namespace)" }
 
     /// The topic on which the nodes of a domain's hosts announce themselves.
     package static let hosts = "hosts"
 
     /// The workload of a service topic; nil for another topic.
-    package static func workload(ofService topic: String) -> WorkloadName? {
-        workload(ofTopic: topic, prefix: "svc")
+    package static func workload(ofServiceTopic topic: String) -> WorkloadName? {
+        parseWorkloadName(inTopic: topic, requiringPrefix: "svc")
     }
 
     /// Returns the workload that a service or state topic belongs to, or nil for any other topic.
     package static func owningWorkload(of topic: String) -> WorkloadName? {
-        workload(ofTopic: topic, prefix: "svc") ?? workload(ofTopic: topic, prefix: "state")
+        parseWorkloadName(inTopic: topic, requiringPrefix: "svc")
+            ?? parseWorkloadName(inTopic: topic, requiringPrefix: "state")
     }
 
-    private static func workload(ofTopic topic: String, prefix: String) -> WorkloadName? {
+    private static func parseWorkloadName(inTopic topic: String, requiringPrefix prefix: String)
+        -> WorkloadName?
+    {
         let parts = topic.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 3, parts[0] == prefix else { return nil }
         return try? WorkloadName(namespace: parts[1], name: parts[2])
@@ -66,7 +69,7 @@ package struct TopicID: Hashable, Sendable, CustomStringConvertible {
 
     /// Creates the id of the topic on which the sidecars of a serving workload announce themselves.
     package init(service workload: WorkloadName, discoveryKey: DiscoveryKey) {
-        self.init(name: TopicName.service(workload), key: discoveryKey)
+        self.init(name: TopicName.serviceTopic(for: workload), key: discoveryKey)
     }
 
     package var description: String { bytes.hex }

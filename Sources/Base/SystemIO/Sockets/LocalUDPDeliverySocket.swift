@@ -41,7 +41,7 @@ package struct LocalUDPDeliverySocket {
     }
 
     package func receive(into room: UnsafeMutableRawBufferPointer) -> DatagramReadResult {
-        let (count, sender) = Endpoint.capturingAddress {
+        let (count, sender) = Endpoint.callCapturingEndpoint {
             recvfrom(descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT), $0, $1)
         }
         guard count < 0 else { return .datagram(count: count, port: sender?.port ?? 0) }

@@ -45,14 +45,15 @@ extension Socket {
     /// The kernel reports a reset once, and later reads return 0. The error is EPIPE only if a FIN preceded the reset.
     ///
     /// - Parameter error: the errno that an earlier call on the socket returned, or 0.
-    package static func isEOFCleanClose(afterError error: Int32) -> Bool { error == 0 || error == EPIPE }
+    package static func zeroReadMeansFIN(afterError error: Int32) -> Bool { error == 0 || error == EPIPE }
 
     /// Reads everything that has arrived, without waiting.
     ///
     /// - Parameter error: the errno that an earlier call on the socket returned, or 0.
     /// - Returns: the bytes, and whether a FIN follows them.
-    package static func readRemainder(of socket: Int32, after error: Int32) -> (bytes: [UInt8], hasEnd: Bool)
-    {
+    package static func readAvailableBytes(from socket: Int32, afterError error: Int32) -> (
+        bytes: [UInt8], hasEnd: Bool
+    ) {
         // Allocate one extra byte, so that there is room for the read that detects the end of the stream.
         let capacity: Int = unreadByteCount(of: socket) + 1
         var hasEnd: Bool = false
@@ -63,7 +64,7 @@ extension Socket {
                     socket, buffer.baseAddress.map { $0 + filled }, capacity - filled, Int32(MSG_DONTWAIT))
                 if count < 0, errno == EINTR { continue }
                 guard count > 0 else {
-                    hasEnd = count == 0 && isEOFCleanClose(afterError: error)
+                    hasEnd = count == 0 && zeroReadMeansFIN(afterError: error)
                     return
                 }
                 filled += count

@@ -74,12 +74,12 @@ extension Socket {
 
     /// Returns the socket's local address and port, or nil for a Unix socket or on failure.
     package static func localEndpoint(of socket: Int32) -> Endpoint? {
-        Endpoint.capturingAddress { Int(getsockname(socket, $0, $1)) }.endpoint
+        Endpoint.callCapturingEndpoint { Int(getsockname(socket, $0, $1)) }.endpoint
     }
 
     /// Returns the peer's address and port, or nil for a Unix socket or a socket that is no longer connected.
     package static func peerEndpoint(of socket: Int32) -> Endpoint? {
-        Endpoint.capturingAddress { Int(getpeername(socket, $0, $1)) }.endpoint
+        Endpoint.callCapturingEndpoint { Int(getpeername(socket, $0, $1)) }.endpoint
     }
 
     /// Returns the process id and user id of the peer of a Unix socket.

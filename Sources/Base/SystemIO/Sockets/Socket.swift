@@ -50,7 +50,7 @@ package enum Socket {
     /// `pendingError(of:)`.
     ///
     /// - Parameter prepare: sets options before the socket connects.
-    package static func connected(
+    package static func makeConnected(
         to address: some SocketAddressable, _ kind: Kind = .stream, isBlocking: Bool,
         prepare: (Int32) -> Void = { _ in }
     ) -> Int32? {
@@ -64,7 +64,7 @@ package enum Socket {
     /// Creates a socket and binds it.
     ///
     /// - Parameter prepare: sets options before the socket is bound.
-    package static func bound(
+    package static func makeBound(
         to address: some SocketAddressable, _ kind: Kind = .stream, isBlocking: Bool,
         prepare: (Int32) -> Void = { _ in }
     ) -> Int32? {
@@ -76,11 +76,11 @@ package enum Socket {
     /// Creates a socket, binds it, and starts listening.
     ///
     /// - Parameter prepare: sets options before the socket is bound.
-    package static func listening(
+    package static func makeListening(
         at address: some SocketAddressable, _ kind: Kind = .stream, backlog: Int32, isBlocking: Bool,
         prepare: (Int32) -> Void = { _ in }
     ) -> Int32? {
-        guard let socket = bound(to: address, kind, isBlocking: isBlocking, prepare: prepare) else {
+        guard let socket = makeBound(to: address, kind, isBlocking: isBlocking, prepare: prepare) else {
             return nil
         }
         return closeIfFailed(socket, errorCode: listen(socket, backlog: backlog))
@@ -111,7 +111,7 @@ package enum Socket {
 
     /// Accepts a connection as a non-blocking socket. `source` is nil for a Unix socket.
     package static func accept(from listener: Int32) -> (socket: Int32, source: Endpoint?)? {
-        let (socket, source) = Endpoint.capturingAddress { Int(mesh_accept_peer(listener, $0, $1)) }
+        let (socket, source) = Endpoint.callCapturingEndpoint { Int(mesh_accept_peer(listener, $0, $1)) }
         return socket >= 0 ? (Int32(socket), source) : nil
     }
 
@@ -170,7 +170,7 @@ package enum Socket {
         from socket: Int32, into buffer: inout [UInt8], atMost limit: Int = .max
     ) -> (count: Int, sender: Endpoint?)? {
         let room = min(limit, buffer.count)
-        let (count, sender) = Endpoint.capturingAddress {
+        let (count, sender) = Endpoint.callCapturingEndpoint {
             recvfrom(socket, &buffer, room, Int32(MSG_DONTWAIT), $0, $1)
         }
         return count >= 0 ? (count, sender) : nil

@@ -63,8 +63,8 @@ extension Endpoint: SocketAddressable {
 
     /// Runs a system call that fills in a `sockaddr`, and returns its result and the endpoint. A negative result means failure.
     @inline(__always)
-    static func capturingAddress(
-        from call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
+    static func callCapturingEndpoint(
+        _ call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
     ) -> (result: Int, endpoint: Endpoint?) {
         withUnsafeTemporaryAllocation(byteCount: 128, alignment: 8) { raw in
             var size = socklen_t(raw.count)

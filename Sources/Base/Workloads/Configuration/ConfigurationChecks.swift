@@ -26,7 +26,7 @@ extension WorkloadConfiguration {
         found += duplicateEntryErrors("listen", listen)
         found += duplicateEntryErrors("advertise", advertise)
         found += unservedPortErrors()
-        found += httpContradictions()
+        found += httpSettingErrors()
         found += duplicatePublishErrors()
         found += publishTargetErrors()
         found += programContradictions()
@@ -39,7 +39,7 @@ extension WorkloadConfiguration {
         if let error = placement.data.backup?.contradiction {
             found.append(ValidationIssue(key: "backup", index: 0, error: error))
         }
-        found += channelContradictions()
+        found += channelSettingErrors()
         return found
     }
 
@@ -70,7 +70,7 @@ extension WorkloadConfiguration {
                         "egress matches only a host literally named \(host)",
                         fix: "write public for everything but private addresses")))
         }
-        found += portAsChannelWarnings()
+        found += warningsForPortsInPublishes()
         found += httpWarnings()
         if consistency == .strong, placement.count == .number(2) {
             found.append(
@@ -265,7 +265,7 @@ extension WorkloadConfiguration {
 extension WorkloadConfiguration {
     /// Returns the keys whose values differ in `other`, and whose changes are handled as `change`.
     package func changedKeys(
-        handledAs change: ConfigurationKey.ChangeHandling, in other: WorkloadConfiguration
+        handledAs change: ConfigurationKey.ReloadBehavior, in other: WorkloadConfiguration
     ) -> [String] {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }

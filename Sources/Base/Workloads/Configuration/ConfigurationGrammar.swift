@@ -156,7 +156,7 @@ package enum ConfigurationGrammar {
 
     package static func parseConditionalPolicy(
         _ text: String
-    ) throws(ConfigurationError) -> WorkloadConfiguration.StateStoreSettings.ConditionalCommandPolicy {
+    ) throws(ConfigurationError) -> WorkloadConfiguration.StateStoreSettings.LocallyAtomicCommandPolicy {
         try parseKeyword(text, of: "conditional", fix: "use allow, warn or deny")
     }
 
@@ -178,7 +178,9 @@ package enum ConfigurationGrammar {
     /// Parses a namespace, after normalizing it with `MeshDNSNames.replacingUnderscores`.
     package static func parseNamespace(_ text: String) throws(ConfigurationError) -> String {
         let name = MeshDNSNames.replacingUnderscores(text)
-        guard WorkloadName.isDNSLabel(name) else { throw invalidLabelError(text, "namespace") }
+        guard WorkloadName.isDNSLabel(name) else {
+            throw invalidDNSLabelError(for: text, describedAs: "namespace")
+        }
         guard !name.hasPrefix("v--") else {
             throw ConfigurationError(
                 "namespace \"\(name)\" starts with v--, which is reserved for versions in names",
@@ -192,7 +194,7 @@ package enum ConfigurationGrammar {
     ) throws(ConfigurationError) -> WorkloadName {
         let namespace = try self.parseNamespace(namespace)
         guard WorkloadName.isDNSLabel(MeshDNSNames.replacingUnderscores(name)) else {
-            throw invalidLabelError(name, "workload")
+            throw invalidDNSLabelError(for: name, describedAs: "workload")
         }
         guard
             let workload = try? WorkloadName(
@@ -282,7 +284,8 @@ package enum ConfigurationGrammar {
             ? "write \(label), because a name may contain only a-z, 0-9 and -" : nil
     }
 
-    private static func invalidLabelError(_ text: String, _ what: String) -> ConfigurationError {
+    private static func invalidDNSLabelError(for text: String, describedAs what: String) -> ConfigurationError
+    {
         ConfigurationError(
             "\(what) \"\(text)\" is not a DNS label",
             fix: dnsLabelSuggestion(text)
@@ -291,7 +294,7 @@ package enum ConfigurationGrammar {
     }
 }
 
-extension WorkloadConfiguration.CallRule {
+extension WorkloadConfiguration.OutboundAccessRule {
     /// The call as written in a config: `default/web` or `default/web:8080`.
     package var spelling: String { port.map { "\(target):\($0)" } ?? target.description }
 }

@@ -43,7 +43,7 @@ package struct ConfigurationKey: Sendable {
     }
 
     /// How a changed value is handled while the workload runs.
-    package enum ChangeHandling: Sendable {
+    package enum ReloadBehavior: Sendable {
         /// `mesh reload` applies the value to the running workload.
         case live
         /// Changing the value requires a restart, and a reload rejects the change.
@@ -56,7 +56,7 @@ package struct ConfigurationKey: Sendable {
     }
 
     /// A key's equivalent on the command line of mesh-launch.
-    package struct Flag: Sendable {
+    package struct CommandLineFlag: Sendable {
         package let name: String
         /// The flag's argument, as the help shows it.
         package let value: String
@@ -73,13 +73,13 @@ package struct ConfigurationKey: Sendable {
     }
 
     package typealias ValueParser =
-        @Sendable (String, NameResolutionContext, inout WorkloadConfiguration) throws(ConfigurationError) ->
+        @Sendable (String, WorkloadNameContext, inout WorkloadConfiguration) throws(ConfigurationError) ->
         Void
 
     package let name: String
     package let form: ValueSyntax
-    package let change: ChangeHandling
-    package let flag: Flag?
+    package let change: ReloadBehavior
+    package let flag: CommandLineFlag?
     /// An example value as written in the config file; for a list, one entry.
     package let example: String
     /// The key's description in docs/reference/config.md.
@@ -116,7 +116,7 @@ package struct ConfigurationKey: Sendable {
 }
 
 /// The context in which a configuration's names are resolved.
-package struct NameResolutionContext: Sendable {
+package struct WorkloadNameContext: Sendable {
     package let namespace: String
     /// The workload's own trust domain, if known.
     package let trustDomain: String?
@@ -143,7 +143,7 @@ extension ConfigurationKey {
 
     /// Creates a key whose value is `true`, `false` or `auto`. `auto` is stored as nil, and leaves the decision to `mesh apply`.
     static func optionalBooleanKey(
-        _ name: String, _ field: Field<Bool?>, _ change: ChangeHandling, _ explanation: String
+        _ name: String, _ field: Field<Bool?>, _ change: ReloadBehavior, _ explanation: String
     )
         -> ConfigurationKey
     {
@@ -159,10 +159,10 @@ extension ConfigurationKey {
 
     /// Creates a key with a single value. If the key is given twice, the later value wins.
     static func singleValueKey<Value: Equatable & Sendable>(
-        _ name: String, _ field: Field<Value>, form: ValueSyntax = .text, _ change: ChangeHandling,
-        _ flag: Flag? = nil,
+        _ name: String, _ field: Field<Value>, form: ValueSyntax = .text, _ change: ReloadBehavior,
+        _ flag: CommandLineFlag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
-        read: @escaping @Sendable (String, NameResolutionContext) throws(ConfigurationError) -> Value
+        read: @escaping @Sendable (String, WorkloadNameContext) throws(ConfigurationError) -> Value
     ) -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
@@ -181,12 +181,12 @@ extension ConfigurationKey {
     ///   - none: a keyword that means an empty list.
     ///   - replaces: returns whether an entry from a flag replaces an entry from the file.
     static func listKey<Entry: Equatable & Sendable>(
-        _ name: String, _ field: Field<[Entry]>, form: ValueSyntax = .texts, _ change: ChangeHandling,
-        _ flag: Flag? = nil,
+        _ name: String, _ field: Field<[Entry]>, form: ValueSyntax = .texts, _ change: ReloadBehavior,
+        _ flag: CommandLineFlag? = nil,
         example: String, _ explanation: String, none: String? = nil,
         value: @escaping @Sendable (Entry) -> ConfigurationValue,
         replaces: @escaping @Sendable (Entry, Entry) -> Bool = { _, _ in false },
-        read: @escaping @Sendable (String, NameResolutionContext) throws(ConfigurationError) -> Entry
+        read: @escaping @Sendable (String, WorkloadNameContext) throws(ConfigurationError) -> Entry
     ) -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,

@@ -7,7 +7,8 @@ extension ConfigurationKey {
     static let channels: [ConfigurationKey] = [
         .listKey(
             "publishes", \.publishes, form: .channels, .live,
-            Flag("--publish-channel", "CHANNELS[@WHO]", "state.mesh channels that others may subscribe to"),
+            CommandLineFlag(
+                "--publish-channel", "CHANNELS[@WHO]", "state.mesh channels that others may subscribe to"),
             example: "orders.*",
             """
             The channels on which other workloads may receive this workload's `PUBLISH` messages at \
@@ -29,7 +30,8 @@ extension ConfigurationKey {
             }),
         .listKey(
             "subscribes", \.subscribes, form: .channels, .live,
-            Flag("--subscribe-channel", "CHANNELS[@WHO]", "channels of other workloads to subscribe to"),
+            CommandLineFlag(
+                "--subscribe-channel", "CHANNELS[@WHO]", "channels of other workloads to subscribe to"),
             example: "orders.*",
             """
             The channels of other workloads that `SUBSCRIBE` and `PSUBSCRIBE` receive at `state.mesh:6379`, \
@@ -56,7 +58,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the contradictions in the `publishes` and `subscribes` keys.
-    func channelContradictions() -> [ValidationIssue] {
+    func channelSettingErrors() -> [ValidationIssue] {
         var found = duplicateEntryErrors("publishes", publishes.map(\.spelling))
         found += duplicateEntryErrors("subscribes", subscribes.map(\.spelling))
         if hasChannels, consistency == .witness {
@@ -72,7 +74,7 @@ extension WorkloadConfiguration {
 
     /// Returns warnings for `publishes` entries that look like ports, such as `publishes: [8080]`, whose author probably meant
     /// `publish`.
-    func portAsChannelWarnings() -> [ValidationIssue] {
+    func warningsForPortsInPublishes() -> [ValidationIssue] {
         publishes.enumerated().compactMap { index, rule in
             guard rule.peers == nil, (try? PortPublication(parsing: rule.channels)) != nil else { return nil }
             return ValidationIssue(

@@ -6,7 +6,7 @@ extension ConfigurationKey {
     static let image: [ConfigurationKey] = [
         .singleValueKey(
             "image", \.image.name, .fixed,
-            Flag("--image", "IMAGE", "the image to run, such as nginx:1.27"),
+            CommandLineFlag("--image", "IMAGE", "the image to run, such as nginx:1.27"),
             example: "nginx:1.27",
             """
             The container image to run, named as in Docker. The program sees the image's files instead of \
@@ -14,7 +14,7 @@ extension ConfigurationKey {
             """,
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "none" ? "" : try ImageName(parsing: text).shortName
+                text.lowercased() == "none" ? "" : try ContainerImageName(parsing: text).shortName
             }),
         .listKey(
             "entrypoint", \.image.entrypoint, form: .command, .atNextStart, example: "[/entrypoint.sh]",
@@ -25,7 +25,7 @@ extension ConfigurationKey {
             value: { .text($0) }, read: { text, _ in text }),
         .listKey(
             "environment", \.image.environment, form: .pairs, .atNextStart,
-            Flag("--env", "NAME=VALUE", "set an environment variable"), example: "TZ=UTC",
+            CommandLineFlag("--env", "NAME=VALUE", "set an environment variable"), example: "TZ=UTC",
             """
             Environment variables: `{TZ: UTC}` or `[TZ=UTC]`. A host program also inherits the environment \
             of `mesh-launch`, and a container that of its image.
@@ -37,13 +37,14 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "folder", \.image.directory, .atNextStart,
-            Flag("--workdir", "DIR", "the program's working directory"), example: "/srv",
+            CommandLineFlag("--workdir", "DIR", "the program's working directory"), example: "/srv",
             "The program's working directory. Defaults to the launcher's, or the image's.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in text.lowercased() == "none" ? "" : text }),
         .listKey(
             "volumes", \.image.volumes, .fixed,
-            Flag("--volume", "SOURCE:DIR", "a volume to mount in its image, such as data:/var/lib/data"),
+            CommandLineFlag(
+                "--volume", "SOURCE:DIR", "a volume to mount in its image, such as data:/var/lib/data"),
             example: "data:/var/lib/data",
             """
             Volumes to mount in the container: `data:/var/lib/data`, a named volume of the namespace; \
@@ -59,7 +60,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseVolume(text) }),
         .listKey(
             "devices", \.image.devices, .fixed,
-            Flag(
+            CommandLineFlag(
                 "--device", "DEVICE", "a host device to add, such as /dev/dri or nvidia.com/gpu=all"),
             example: "/dev/ttyUSB0:/dev/modem",
             """
@@ -157,7 +158,7 @@ extension ConfigurationKey {
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try AvailabilityBudget.parseSetting(text, into: &configuration.placement.budget)
+                try AvailabilityBudget.parseAvailableValue(text, into: &configuration.placement.budget)
             },
             value: { $0.placement.budget?.value ?? .text("none") },
             differs: { $0.placement.budget != $1.placement.budget },
@@ -261,7 +262,7 @@ extension ConfigurationKey {
                 + "nor backed up.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
-                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+                try VolumeDataSettings.NonDataMountLists.parseMountEntry(text)
             }),
         .listKey(
             "shared", \.placement.data.exceptions.shared, .ofKeeping, example: "[/media]",
@@ -269,7 +270,7 @@ extension ConfigurationKey {
                 + "aren't copied.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
-                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+                try VolumeDataSettings.NonDataMountLists.parseMountEntry(text)
             }),
         .listKey(
             "local", \.placement.data.exceptions.local, .ofKeeping, example: "[/library]",
@@ -277,7 +278,7 @@ extension ConfigurationKey {
                 + "stays on that host.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in
-                try VolumeDataSettings.ExcludedMounts.parseMountEntry(text)
+                try VolumeDataSettings.NonDataMountLists.parseMountEntry(text)
             }),
     ]
 }

@@ -6,7 +6,7 @@ extension ConfigurationKey {
     static let limits: [ConfigurationKey] = [
         ConfigurationKey(
             name: "limits", form: .pairs, change: .atNextStart,
-            flag: Flag("--limit", "WHAT=AMOUNT", "a resource limit, such as memory=512MiB"),
+            flag: CommandLineFlag("--limit", "WHAT=AMOUNT", "a resource limit, such as memory=512MiB"),
             example: "memory=512MiB",
             explanation: """
                 Resource limits for the program and its child processes: \
@@ -19,6 +19,6 @@ extension ConfigurationKey {
             },
             value: \.limits.value,
             differs: { $0.limits != $1.limits }, copy: { $1.limits = $0.limits },
-            extend: { $1.limits.override(by: $0.limits) })
+            extend: { $1.limits.overrideWithLimitsSet(in: $0.limits) })
     ]
 }

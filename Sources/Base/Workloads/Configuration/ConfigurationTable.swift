@@ -16,7 +16,8 @@ extension ConfigurationKey {
             differs: { _, _ in false }, copy: { _, _ in }, extend: { _, _ in }),
         ConfigurationKey(
             name: "workload", form: .workload, change: .fixed,
-            flag: Flag("--name", "[NAMESPACE/]NAME", "the workload's name; required to accept connections"),
+            flag: CommandLineFlag(
+                "--name", "[NAMESPACE/]NAME", "the workload's name; required to accept connections"),
             example: "web",
             explanation:
                 "The workload's name: 1 to 63 characters from a-z, 0-9 and -. Others reach it as `web` "
@@ -31,7 +32,7 @@ extension ConfigurationKey {
             extend: { ($1.workload, $1.isNamed) = ($0.workload, $0.isNamed) }),
         ConfigurationKey(
             name: "namespace", form: .namespace, change: .fixed,
-            flag: Flag("--namespace", "NAMESPACE", "default: \"default\""), example: "shop",
+            flag: CommandLineFlag("--namespace", "NAMESPACE", "default: \"default\""), example: "shop",
             explanation: "The namespace of the workload, and of unqualified names in this file.",
             read: { (text, _, configuration) throws(ConfigurationError) in
                 configuration.workload = try ConfigurationGrammar.parseWorkloadName(
@@ -41,7 +42,8 @@ extension ConfigurationKey {
             differs: { $0.workload.namespace != $1.workload.namespace },
             copy: { $1.workload = $0.workload }, extend: { $1.workload = $0.workload }),
         .singleValueKey(
-            "version", \.version, .fixed, Flag("--workload-version", "TEXT", "the workload's version"),
+            "version", \.version, .fixed,
+            CommandLineFlag("--workload-version", "TEXT", "the workload's version"),
             example: "1.4.2",
             """
             The workload's version, as used by `mesh policy split`, policies, records and metrics. Defaults \
@@ -85,7 +87,7 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "user", \.user, .fixed,
-            Flag("--user", "USER", "auto, keep, root or (when started by root) a Unix user"),
+            CommandLineFlag("--user", "USER", "auto, keep, root or (when started by root) a Unix user"),
             example: "www-data",
             """
             The Unix user that the program sees itself as: `keep` (the invoking user), `root`, or any user \
@@ -100,7 +102,8 @@ extension ConfigurationKey {
     private static let flows: [ConfigurationKey] = [
         .listKey(
             "serves", \.serves, form: .ports, .live,
-            Flag("--serve", "PORT[/udp|/http]", "a port the program listens on; 80:8080 maps 80 to 8080"),
+            CommandLineFlag(
+                "--serve", "PORT[/udp|/http]", "a port the program listens on; 80:8080 maps 80 to 8080"),
             example: "8080",
             """
             The ports that the program listens on. `8080` is short for `8080/tcp` or \
@@ -116,10 +119,10 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)
             }
-        ).supportingPortMappings(),
+        ).acceptingPortMappingsAndRanges(),
         .listKey(
             "accepts", \.accepts, form: .callers, .live,
-            Flag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
+            CommandLineFlag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
             example: "client:8080",
             """
             The workloads that may call this workload, on all ports in `serves` or on the listed ports: \
@@ -141,13 +144,13 @@ extension ConfigurationKey {
             // An entry from a command-line flag replaces the config file's entry for the same caller.
             replaces: { $0.from == $1.from },
             read: { (text, names) throws(ConfigurationError) in
-                try WorkloadConfiguration.AcceptRule(
+                try WorkloadConfiguration.InboundAccessRule(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
             }
         ).allowingRepeatedRequestRules(),
         .listKey(
             "calls", \.calls, .live,
-            Flag(
+            CommandLineFlag(
                 "--call", "NAME[:PORT]",
                 "workloads that it may call; with a port, the call waits for its callee"),
             example: "db:5432",
@@ -157,12 +160,12 @@ extension ConfigurationKey {
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in
-                try WorkloadConfiguration.CallRule(
+                try WorkloadConfiguration.OutboundAccessRule(
                     parsing: text, namespace: names.namespace, trustDomain: names.trustDomain)
             }),
         .listKey(
             "egress", \.egress, .live,
-            Flag(
+            CommandLineFlag(
                 "--egress", "WHERE[:PORT]",
                 "allowed external destination: host, network, lan or public"),
             example: "api.example.com:443",
@@ -178,7 +181,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try WorkloadConfiguration.Egress(parsing: text) }),
         .listKey(
             "publish", \.publish, form: .publications, .live,
-            Flag("--publish", "[PORT:]PORT", "publish a port on this host, such as 80:8080"),
+            CommandLineFlag("--publish", "[PORT:]PORT", "publish a port on this host, such as 80:8080"),
             example: "443:8443",
             """
             The host ports that are forwarded to the program, for clients outside the mesh: `8080`, \
@@ -196,7 +199,7 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "datapath", \.datapath, .fixed,
-            Flag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),
+            CommandLineFlag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),
             example: "slirp",
             """
             How the program's connections reach the sidecar: `veth`, through the kernel; or `slirp`, through \
@@ -210,7 +213,7 @@ extension ConfigurationKey {
     private static let state: [ConfigurationKey] = [
         .singleValueKey(
             "consistency", \.consistency, .fixed,
-            Flag(
+            CommandLineFlag(
                 "--consistency", "KIND", "state at state.mesh:6379: none, eventual, strong or witness",
                 words: ["none", "eventual", "strong", "witness"]),
             example: "eventual",
@@ -266,7 +269,7 @@ extension ConfigurationKey {
     private static let sidecar: [ConfigurationKey] = [
         .listKey(
             "sockets", \.sockets, .fixed,
-            Flag("--socket", "PATH", "a host unix socket that the program may use"),
+            CommandLineFlag("--socket", "PATH", "a host unix socket that the program may use"),
             example: "/run/postgresql",
             "The host's unix sockets, or directories of sockets, to expose to the program. They are "
                 + "hidden by default.",
@@ -274,7 +277,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.parseSocketPath(text) }),
         .listKey(
             "run-directories", \.runDirectories, .fixed,
-            Flag("--run-directory", "NAME", "a directory in /run that it shares with the host"),
+            CommandLineFlag("--run-directory", "NAME", "a directory in /run that it shares with the host"),
             example: "gunicorn",
             """
             Directories to create in /run for the program's user before it starts. They are visible to the \
@@ -286,7 +289,8 @@ extension ConfigurationKey {
         ),
         .listKey(
             "listen", \.listen, .fixed,
-            Flag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"), example: "0.0.0.0:7500",
+            CommandLineFlag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"),
+            example: "0.0.0.0:7500",
             """
             The address on which the sidecar listens for peers; the firewall must allow it. Callers on the \
             same host then use it too, and their traffic is also encrypted. Defaults to a free port on all \
@@ -298,7 +302,7 @@ extension ConfigurationKey {
             }),
         .listKey(
             "advertise", \.advertise, .fixed,
-            Flag("--advertise", "ADDRESS:PORT", "the address to advertise to peers"),
+            CommandLineFlag("--advertise", "ADDRESS:PORT", "the address to advertise to peers"),
             example: "192.0.2.7:7500",
             "The addresses advertised to peers instead of those in `listen`, for example behind NAT.",
             value: { .text($0) },
@@ -307,7 +311,7 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "records", \.records, .live,
-            Flag(
+            CommandLineFlag(
                 "--records", "KIND", "optional, or required: refuse flows that can't be recorded",
                 words: ["optional", "required"]),
             example: "required",
@@ -315,11 +319,11 @@ extension ConfigurationKey {
                 + "`required` refuses them.",
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in
-                try ConfigurationGrammar.parseRecordRequirement(text)
+                try ConfigurationGrammar.parseFlowRecordRequirement(text)
             }),
         .singleValueKey(
             "records-kept", \.recordBound, .atNextStart,
-            Flag("--records-kept", "SIZE", "the space for its connection records, such as 8MiB"),
+            CommandLineFlag("--records-kept", "SIZE", "the space for its connection records, such as 8MiB"),
             example: "1GiB,days=365",
             """
             The maximum size and age of the workload's records, including those of exited instances. \
@@ -331,7 +335,7 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "otlp", \.telemetry, .live,
-            Flag("--otlp", "URL", "trace collector, such as http://127.0.0.1:4318, or none"),
+            CommandLineFlag("--otlp", "URL", "trace collector, such as http://127.0.0.1:4318, or none"),
             example: "http://127.0.0.1:4318",
             "The OpenTelemetry collector that receives a span for each flow, using OTLP over HTTP. "
                 + "`none` disables it.",
@@ -341,7 +345,7 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "log", \.log, .atNextStart,
-            Flag(
+            CommandLineFlag(
                 "--log", "SIZE",
                 "save non-terminal output for mesh logs: a size (10mb), or file"),
             example: "10MiB",

@@ -49,7 +49,7 @@ extension WorkloadConfiguration.Egress {
         return .array([.text(host), .unsigned(UInt64(ports.lowerBound))])
     }
 
-    static func encodeEntries(_ lines: [Self]) -> (pairs: CBOR, others: CBOR?) {
+    static func encodeAsHostPortPairsAndOthers(_ lines: [Self]) -> (pairs: CBOR, others: CBOR?) {
         var others: [CBOR] = []
         for (index, line) in lines.enumerated() where line.encodedHostAndPort == nil {
             others.append(.array([.unsigned(UInt64(index)), .text(line.spelling)]))
@@ -63,7 +63,7 @@ extension WorkloadConfiguration.Egress {
     }
 
     /// Decodes the entries of the separate list `others`, and inserts them into `lines` at their original indexes.
-    static func insertDecodedEntries(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
+    static func decodeAndInsertIndexedEntries(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
         var next: UInt64 = 0
         for item in others {
             let fields = try CBORFields(array: item, of: "egress", count: 2)

@@ -16,21 +16,25 @@ extension WorkloadName {
 
 extension WorkloadConfiguration {
     /// The program's ports whose HTTP requests are inspected. This set can't change while the program runs.
-    package var httpProgramPorts: Set<UInt16> { Set(httpPorts.keys.map { programPort(of: $0).port }) }
+    package var httpProgramPorts: Set<UInt16> {
+        Set(httpPorts.keys.map { programListeningPort(forDialled: $0).port })
+    }
 
     /// Returns a served port's HTTP protocol, or nil if it has none. A port counts as HTTP if any HTTP port maps to the same
     /// program port, so that a second served port can't bypass the request rules.
     package func httpProtocol(of port: ServicePort) -> HTTPProtocol? {
         guard !httpPorts.isEmpty, port.protocol == .tcp else { return nil }
         return httpPorts[port]
-            ?? httpPort(forProgramPort: programPort(of: port).port).flatMap { httpPorts[$0] }
+            ?? httpPort(forProgramPort: programListeningPort(forDialled: port).port).flatMap { httpPorts[$0] }
     }
 
     package func isHTTP(_ port: ServicePort) -> Bool { httpProtocol(of: port) != nil }
 
     /// Returns whether calling sidecars send all requests of a connection to this HTTP port to the same instance.
     package func balancesByConnection(_ port: ServicePort) -> Bool {
-        portsBalancedByConnection.contains { programPort(of: $0) == programPort(of: port) }
+        portsBalancedByConnection.contains {
+            programListeningPort(forDialled: $0) == programListeningPort(forDialled: port)
+        }
     }
 
     /// Whether this config uses HTTP syntax that old builds (up to commit fbf1f80b) can't read: `balance: connection`, or
@@ -57,7 +61,7 @@ extension WorkloadConfiguration {
 
     /// Returns the served HTTP port that maps to the program's port `target`, if there is one.
     package func httpPort(forProgramPort target: UInt16) -> ServicePort? {
-        httpPorts.keys.filter { programPort(of: $0).port == target }.min()
+        httpPorts.keys.filter { programListeningPort(forDialled: $0).port == target }.min()
     }
 
     /// Returns the port's protocol name as written in `serves`.
@@ -67,7 +71,8 @@ extension WorkloadConfiguration {
 
     /// Returns whether the entry `accept` lets the workload `caller` connect to `port`. An entry with request rules opens only
     /// HTTP ports, because the rules can't be enforced on others.
-    package func isCallerAllowed(_ caller: WorkloadName, on port: ServicePort, by accept: AcceptRule) -> Bool
+    package func isCallerAllowed(_ caller: WorkloadName, on port: ServicePort, by accept: InboundAccessRule)
+        -> Bool
     {
         accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
             && (accept.requests.isEmpty || isHTTP(port))
@@ -76,23 +81,26 @@ extension WorkloadConfiguration {
     /// Returns the rules for the requests that a caller may send to an HTTP port, or nil if any request is allowed.
     package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
-        guard IngressRoute(from: caller, to: workload, isMarkedOutside: false).isOutside else {
-            let entries: [AcceptRule] = accepts.filter { isCallerAllowed(caller, on: port, by: $0) }
+        guard ConnectionEntryPoint(from: caller, to: workload, isMarkedOutside: false).isOutside else {
+            let entries: [InboundAccessRule] = accepts.filter { isCallerAllowed(caller, on: port, by: $0) }
             return entries.contains { $0.requests.isEmpty } ? nil : entries.flatMap(\.requests)
         }
         // For clients outside the mesh, ignore the `accepts` entries that have no request rules. `mesh apply` adds such
         // unrestricted entries for the gateway and the sites.
-        let rules: [RequestRule] = acceptEntries(covering: port).filter {
+        let rules: [RequestRule] = acceptRules(forSameProgramPortAs: port).filter {
             $0.from.matches(.outsideClients) || $0.from.matches(caller)
         }.flatMap(\.requests)
         return rules.isEmpty ? nil : rules
     }
 
     /// Returns the `accepts` entries that apply to any served port that maps to the same program port as `port`.
-    private func acceptEntries(covering port: ServicePort) -> [AcceptRule] {
+    private func acceptRules(forSameProgramPortAs port: ServicePort) -> [InboundAccessRule] {
         accepts.filter {
             $0.ports.isEmpty
-                || $0.ports.contains { programPort(of: ServicePort($0, .tcp)) == programPort(of: port) }
+                || $0.ports.contains {
+                    programListeningPort(forDialled: ServicePort($0, .tcp))
+                        == programListeningPort(forDialled: port)
+                }
         }
     }
 
@@ -102,10 +110,10 @@ extension WorkloadConfiguration {
     /// connection passes through a gateway.
     private func httpPort(forPublishedTarget target: UInt16) -> ServicePort? {
         httpPort(forProgramPort: target)
-            ?? httpPort(forProgramPort: programPort(of: ServicePort(target, .tcp)).port)
+            ?? httpPort(forProgramPort: programListeningPort(forDialled: ServicePort(target, .tcp)).port)
     }
 
-    func httpContradictions() -> [ValidationIssue] {
+    func httpSettingErrors() -> [ValidationIssue] {
         var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
             let plain: UInt16? = accept.ports.first { !isHTTP(ServicePort($0, .tcp)) }
@@ -155,7 +163,7 @@ extension WorkloadConfiguration {
             }
         }
         for port in Set(published.compactMap(httpPort(forPublishedTarget:)) + sites).sorted() {
-            let entries: [AcceptRule] = acceptEntries(covering: port)
+            let entries: [InboundAccessRule] = acceptRules(forSameProgramPortAs: port)
             guard let index = accepts.firstIndex(where: { !$0.requests.isEmpty && entries.contains($0) }),
                 !entries.contains(where: { $0.from.matches(.outsideClients) })
             else { continue }
@@ -201,7 +209,7 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [.bool(true)] : []))
     }
 
-    mutating func decodeAndAddServedPort(_ item: CBOR) throws(CBORError) {
+    mutating func addServedPort(decoding item: CBOR) throws(CBORError) {
         let row = try CBORFields(array: item, of: "serves")
         let served = try ServicePort(row.integer(0), row.enumCase(1))
         try row.require(served.port > 0 || served.protocol == .tcp)
@@ -214,7 +222,7 @@ extension WorkloadConfiguration {
     }
 }
 
-extension WorkloadConfiguration.AcceptRule {
+extension WorkloadConfiguration.InboundAccessRule {
     var encodedEntry: CBOR {
         .array(
             [.text(from.description), .array(ports.map { .unsigned(UInt64($0)) })]

@@ -109,13 +109,13 @@ package struct CDIContainerEdits: Hashable, Sendable {
 
     package init?(canonical bytes: [UInt8]) {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 9) else { return nil }
-        func texts(_ index: UInt64) -> [String] { fields.parsableElements(index, as: \.asText) }
-        func mountList(_ index: UInt64) -> [Mount] {
+        func texts(_ index: UInt64) -> [String] { fields.arrayElementsSkippingInvalid(index, as: \.asText) }
+        func decodeMounts(_ index: UInt64) -> [Mount] {
             let texts = texts(index)
             return stride(from: 1, to: texts.count, by: 2).map { Mount(texts[$0 - 1], at: texts[$0]) }
         }
         (nodes, readOnlyMounts, writableMounts, links) = (
-            mountList(0), mountList(1), mountList(2), mountList(3)
+            decodeMounts(0), decodeMounts(1), decodeMounts(2), decodeMounts(3)
         )
         (environment, libraryDirectories, groups) = (texts(4), texts(5), texts(6).compactMap { UInt32($0) })
         (notes, failure) = (texts(7), texts(8).joined())

@@ -22,7 +22,7 @@ package struct LaunchFlags: Hashable, Sendable {
     ///
     /// - Parameter key: a key that has a flag, other than the workload's name and namespace.
     package mutating func parseFlagValue(
-        _ text: String, for key: ConfigurationKey, _ names: NameResolutionContext
+        _ text: String, for key: ConfigurationKey, _ names: WorkloadNameContext
     ) throws(ConfigurationError) {
         try key.read(text, names, &values)
         if !key.isList { given.insert(key.name) }

@@ -10,7 +10,7 @@ import Identity
 import Primitives
 
 /// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
-package enum LaunchProtocolLevel {
+package enum LaunchProtocolVersion {
     /// The protocol level that adds saved descriptors (`LauncherMessage.kept`), held connection attempts (`.dials`), and the
     /// sidecar's corresponding messages.
     package static let keeping: UInt64 = 1
@@ -26,7 +26,7 @@ package enum LaunchProtocolLevel {
     /// The level that adds `SidecarMessage.startHTTP`, including for gateways.
     package static let balancing: UInt64 = 6
     /// From this protocol level on, the workload's network has routes for the substitute IPv6 client addresses
-    /// (`SubstituteClientAddresses.baseV6`).
+    /// (`SubstituteClientAddressPool.baseV6`).
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
@@ -101,7 +101,7 @@ package enum SidecarMessage: Hashable, Sendable {
     /// The workload was denied something that an entry in its configuration could allow. The text is for the user at the
     /// terminal, if there is one.
     case refused(String)
-    /// The sidecar's `LaunchProtocolLevel`. Sent once, as the first message.
+    /// The sidecar's `LaunchProtocolVersion`. Sent once, as the first message.
     case speaks(UInt64)
     /// Asks the launcher to save the attached descriptor under this name for the next sidecar, in case this one is killed.
     case keep(String)
@@ -188,7 +188,7 @@ package struct SidecarNetworkSetup: Hashable, Sendable {
 }
 
 /// How the user-space stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
-package enum StackProcessInterface {
+package enum StackProcessConstants {
     package static let library = "libslirp.so.0"
     /// The stack's exit code if it can't load the library (EX_UNAVAILABLE).
     package static let missingLibraryCode: Int32 = 69
@@ -198,19 +198,19 @@ package enum StackProcessInterface {
 }
 
 /// How the process that runs scripts is started: `mesh-sidecar scripts`.
-package enum ScriptProcessInterface {
+package enum ScriptProcessConstants {
     package static let subcommand = "scripts"
     package static let channelDescriptor: Int32 = 3
 }
 
 /// How the process that inspects HTTP requests is started: `mesh-sidecar http`.
-package enum HTTPProcessInterface {
+package enum HTTPProcessConstants {
     package static let subcommand: String = "http"
     package static let channelDescriptor: Int32 = 3
 }
 
 /// How the state store's process is started: `mesh-sidecar state`.
-package enum StateProcessInterface {
+package enum StateProcessConstants {
     package static let subcommand = "state"
     package static let channelDescriptor: Int32 = 3
     package static let directoryDescriptor: Int32 = 4
@@ -240,9 +240,9 @@ extension LauncherMessage {
                 .bool(network.hasIPv6),
             ]).encoded()
         case .workload(let processID):
-            CBOR.array([.unsigned(3), .bitPattern(processID)]).encoded()
+            CBOR.array([.unsigned(3), .unsignedBitPattern(of: processID)]).encoded()
         case .finish(let status):
-            CBOR.array([.unsigned(4), .bitPattern(status)]).encoded()
+            CBOR.array([.unsigned(4), .unsignedBitPattern(of: status)]).encoded()
         case .published: CBOR.array([.unsigned(5)]).encoded()
         case .speaks(let version): CBOR.array([.unsigned(6), .unsigned(version)]).encoded()
         case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
@@ -252,7 +252,7 @@ extension LauncherMessage {
         case .rewriteFiles: CBOR.array([.unsigned(151)]).encoded()
         case .leave: CBOR.array([.unsigned(70)]).encoded()
         case .port(let line, let failure):
-            CBOR.array([.unsigned(71), line.item, .bitPattern(failure)]).encoded()
+            CBOR.array([.unsigned(71), line.item, .unsignedBitPattern(of: failure)]).encoded()
         case .unknown: CBOR.array([.unsigned(0)]).encoded()
         }
     }

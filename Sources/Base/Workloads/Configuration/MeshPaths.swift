@@ -101,7 +101,7 @@ package struct MeshPaths: Hashable, Sendable {
     }
 
     /// Returns the socket at which other sidecars of the same user and host reach an instance's sidecar.
-    package func peersSocket(of instance: InstanceID) -> String {
+    package func peerSidecarSocketPath(of instance: InstanceID) -> String {
         instanceDirectory(instance) + "/peers.sock"
     }
 
@@ -110,11 +110,14 @@ package struct MeshPaths: Hashable, Sendable {
     package var trustDirectory: String { domain + "/trust" }
     package var trustBundleFile: String { trustDirectory + "/bundle" }
     /// Returns the cache path of a config file's compiled form, which depends on the contents of the file and of the trust bundle.
-    package func compiledConfigCachePath(content: [UInt8], trustBundle bundle: [UInt8]) -> String {
+    package func compiledConfigCachePath(fileContent content: [UInt8], trustBundle bundle: [UInt8]) -> String
+    {
         let key = SHA256.hash(SHA256.hash(content) + SHA256.hash(bundle)).hex
         return "\(cache)/config/\(key)-\(WorkloadConfiguration.schema)"
     }
-    package static func compiledConfigPath(cachePath kept: String, beside configuration: String) -> String {
+    package static func compiledConfigSiblingPath(cachePath kept: String, configPath configuration: String)
+        -> String
+    {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
     package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
@@ -166,7 +169,7 @@ package struct MeshPaths: Hashable, Sendable {
         "\(managedDirectory)/\(workload.namespace)/\(workload.name)"
     }
 
-    package func recordsDirectory(_ workload: WorkloadName) -> String {
+    package func flowRecordsDirectory(of workload: WorkloadName) -> String {
         "\(state)/records/\(workload.namespace)/\(workload.name)"
     }
 
@@ -176,7 +179,7 @@ package struct MeshPaths: Hashable, Sendable {
     }
 
     package func recordsFile(_ workload: WorkloadName, _ instance: InstanceID) -> String {
-        "\(recordsDirectory(workload))/\(instance).jsonl"
+        "\(flowRecordsDirectory(of: workload))/\(instance).jsonl"
     }
 }
 

@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-extension WorkloadConfiguration.CallRule {
+extension WorkloadConfiguration.OutboundAccessRule {
     /// Parses a callee: `web`, `namespace/web`, `web:8080` (with a port, connections wait for the callee), or `http://web.mesh:8080/`.
     ///
     /// - Parameters:
@@ -26,7 +26,7 @@ extension WorkloadConfiguration.CallRule {
     }
 }
 
-extension WorkloadConfiguration.AcceptRule {
+extension WorkloadConfiguration.InboundAccessRule {
     /// Parses `client` or `client:8080,8081`, optionally followed by request rules such as `=GET /items/*, POST /orders`.
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
         let parts: [Substring] = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)

@@ -43,7 +43,7 @@ extension ConfigurationKey {
     static let network: [ConfigurationKey] = [
         .singleValueKey(
             "addresses", \.network.addresses, .atNextStart,
-            Flag("--addresses", "RANGE", "the virtual address range: auto, private or a /15"),
+            CommandLineFlag("--addresses", "RANGE", "the virtual address range: auto, private or a /15"),
             example: "172.30.0.0/15",
             """
             The address range in which the program sees itself and its peers. With `auto`, a new workload \
@@ -55,7 +55,8 @@ extension ConfigurationKey {
             }),
         .singleValueKey(
             "lan", \.network.discovers, .atNextStart,
-            Flag("--lan", "WORD", "discover: relay mDNS and SSDP; or none", words: ["discover", "none"]),
+            CommandLineFlag(
+                "--lan", "WORD", "discover: relay mDNS and SSDP; or none", words: ["discover", "none"]),
             example: "discover",
             """
             `discover` relays mDNS and SSDP between the program and the host's private networks. Connections \

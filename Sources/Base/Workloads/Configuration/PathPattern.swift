@@ -16,7 +16,7 @@ enum PathPattern {
                 continue
             }
             let segment: ArraySlice<UInt8> = rest.prefix { $0 != slash }
-            guard RequestPath.isPlainSegment(segment) else { return false }
+            guard RequestPath.isUnambiguousSegment(segment) else { return false }
             rest = rest.dropFirst(segment.count)
         }
         return isPrefix || rest.isEmpty

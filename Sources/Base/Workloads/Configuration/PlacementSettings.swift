@@ -61,9 +61,9 @@ package struct PlacementSettings: Hashable, Sendable {
     /// The schedule for checking whether the workload's image tags point to newer images, and updating to them.
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
-    package var sites: [Site] = []
+    package var sites: [WebsiteConfiguration] = []
     /// The time at which the workload first claimed each of its published ports and each address of its sites (HTTPS names). The
-    /// key is `IngressClaim.key`.
+    /// key is `PortOrSiteClaim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
@@ -160,7 +160,7 @@ extension ConfigurationGrammar {
 extension ConfigurationKey {
     /// For the `hosts` key, merges the plain host names into one entry such as `a/b`. The names are alternatives, but a host
     /// would have to match all separate entries.
-    package func mergingHostNames(_ texts: [String]) -> [String] {
+    package func mergingHostNamesIntoOneEntry(_ texts: [String]) -> [String] {
         let names: [String] =
             name == "hosts" ? texts.filter { !$0.isEmpty && !$0.contains("=") && !$0.hasPrefix("!") } : []
         guard names.count > 1 else { return texts }
@@ -212,7 +212,7 @@ extension PlacementSettings {
         data = try fields.optionalValue(9, as: VolumeDataSettings.init) ?? VolumeDataSettings()
         update = try fields.optionalValue(10, as: Schedule.init) ?? Schedule()
         guard let bytes = fields[11]?.asBytes else { return }
-        sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []
+        sites = try CBOR(canonical: bytes).asArray?.compactMap(WebsiteConfiguration.init) ?? []
         guard let stated = fields[12]?.asBytes else { return }
         let times: [UInt64] = try CBOR(canonical: stated).asArray?.compactMap(\.asUnsigned) ?? []
         for index in stride(from: 1, to: times.count, by: 2) { claims[times[index - 1]] = times[index] }

@@ -87,7 +87,7 @@ extension PortPublication {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var place = parts[0]
         var flowProtocol = FlowProtocol.tcp
-        let callee = try PortPublication.extractCallee(from: &place, namespace)
+        let callee = try PortPublication.removeCalleeName(from: &place, defaultNamespace: namespace)
         if let slash = place.lastIndex(of: "/") {
             flowProtocol = try ConfigurationGrammar.parseFlowProtocol(
                 String(place[place.index(after: slash)...]))
@@ -110,8 +110,8 @@ extension PortPublication {
     }
 
     /// Removes the workload name from text that ends in `PORT:WORKLOAD:PORT`, and returns the name. Returns nil if there is none.
-    private static func extractCallee(
-        from place: inout String, _ namespace: String
+    private static func removeCalleeName(
+        from place: inout String, defaultNamespace namespace: String
     ) throws(ConfigurationError) -> WorkloadName? {
         var parts = place.split(separator: ":", omittingEmptySubsequences: false)
         guard parts.count >= 3, UInt16(parts[parts.count - 3]) != nil,

@@ -54,7 +54,7 @@ package struct RequestPath: Hashable, Sendable {
     }
 
     /// The normalized path in the lenient form that deny rules compare, which ignores letter case, whitespace and a final slash.
-    var lenientForm: [UInt8] { Self.lenientComparisonForm(normalized) }
+    var lenientForm: [UInt8] { Self.foldingCaseWhitespaceAndSlashes(normalized) }
 
     /// The ways in which different servers could interpret this path. Each is in the lenient form that deny rules compare (see
     /// `lenientForm`). Nil if servers disagree on where a `;parameter` ends.
@@ -64,11 +64,11 @@ package struct RequestPath: Hashable, Sendable {
         // A URL parser reads the `a` in `//a/b` as a host name. So if the path starts with several separators, also try it
         // without its first segment.
         let rest: ArraySlice<UInt8> = raw.drop(while: Self.isSeparator)
-        guard rest.startIndex > 1 else { return [lenientForm, Self.lenientComparisonForm(raw)] }
+        guard rest.startIndex > 1 else { return [lenientForm, Self.foldingCaseWhitespaceAndSlashes(raw)] }
         let tails: [ArraySlice<UInt8>] = [
             rest.drop { !Self.isSeparator($0) }, rest.drop { $0 != Self.slash },
         ]
-        return [lenientForm, Self.lenientComparisonForm(raw)]
+        return [lenientForm, Self.foldingCaseWhitespaceAndSlashes(raw)]
             + tails.compactMap { tail in
                 RequestPath(
                     target: [Self.slash] + tail.flatMap { $0 == 0x20 ? Self.percentEncode($0) : [$0] })?
@@ -80,11 +80,11 @@ package struct RequestPath: Hashable, Sendable {
     package var hasAmbiguousSegments: Bool {
         let segments: [ArraySlice<UInt8>] = raw.dropFirst().split(
             separator: Self.slash, omittingEmptySubsequences: false)
-        return !segments.dropLast(raw.last == Self.slash ? 1 : 0).allSatisfy(Self.isPlainSegment)
+        return !segments.dropLast(raw.last == Self.slash ? 1 : 0).allSatisfy(Self.isUnambiguousSegment)
     }
 
     /// Whether text between two slashes is one segment for every server: it isn't blank, and has no separator or parameter.
-    static func isPlainSegment(_ segment: ArraySlice<UInt8>) -> Bool {
+    static func isUnambiguousSegment(_ segment: ArraySlice<UInt8>) -> Bool {
         var (rest, isBlank): (ArraySlice<UInt8>, Bool) = (segment, true)
         while var byte = rest.popFirst() {
             if byte == percent, let high = rest.first.flatMap(Hex.value),
@@ -115,7 +115,7 @@ package struct RequestPath: Hashable, Sendable {
 
     /// Returns the path in a form that ignores letter case, a final slash, and whitespace, which some servers trim. 0xC2 is
     /// dropped because it starts the UTF-8 form of Latin-1 spaces.
-    private static func lenientComparisonForm(_ path: [UInt8]) -> [UInt8] {
+    private static func foldingCaseWhitespaceAndSlashes(_ path: [UInt8]) -> [UInt8] {
         let text: String? = path.contains { $0 >= 0x80 } ? String(validating: path, as: UTF8.self) : nil
         var loose: [UInt8] = []
         loose.reserveCapacity(path.count + 1)

@@ -79,8 +79,8 @@ package struct RequestRule: Hashable, Sendable, CustomStringConvertible {
     /// handler for both.
     ///
     /// - Parameter hasHiddenSegments: whether servers disagree on the number of segments in the request's path.
-    package func denies(
-        _ method: String, pathInterpretations looseReadings: [[UInt8]],
+    package func matchesAsDenyRule(
+        method: String, pathInterpretations looseReadings: [[UInt8]],
         hasAmbiguousSegments hasHiddenSegments: Bool = false
     ) -> Bool {
         guard self.method ?? method == method || self.method == "GET" && method == "HEAD" else {

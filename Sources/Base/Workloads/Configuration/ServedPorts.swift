@@ -5,12 +5,12 @@ import Primitives
 
 extension WorkloadConfiguration {
     /// Returns the port on which the program listens for callers that dial `port`.
-    package func programPort(of port: ServicePort) -> ServicePort {
+    package func programListeningPort(forDialled port: ServicePort) -> ServicePort {
         targets[port].map { ServicePort($0, port.protocol) } ?? port
     }
 
     /// Returns whether a port range in `serves` contains `port`.
-    package func isInServedRange(_ port: ServicePort) -> Bool {
+    package func isInServedPortRange(_ port: ServicePort) -> Bool {
         network.lastPorts.contains {
             $0.key.protocol == port.protocol && ($0.key.port...$0.value).contains(port.port)
         }
@@ -22,7 +22,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns a served port's entry as it is written in `serves`.
-    func servesEntry(for port: ServicePort) -> ConfigurationValue {
+    func servesConfigEntry(for port: ServicePort) -> ConfigurationValue {
         guard port != .any else { return .text("any") }
         if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
@@ -53,12 +53,13 @@ extension WorkloadConfiguration {
 
 extension ConfigurationKey {
     /// Returns a copy of this key that also accepts port mappings (`80:8080`) and port ranges (`50000-50100/udp`) as entries.
-    func supportingPortMappings() -> ConfigurationKey {
+    func acceptingPortMappingsAndRanges() -> ConfigurationKey {
         let plain = self
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (entry, names, configuration) throws(ConfigurationError) in
-                let (spelling, balancing): (String, String?) = ConfigurationKey.splitBalanceOption(entry)
+                let (spelling, balancing): (String, String?) = ConfigurationKey.splitPortAndBalanceOption(
+                    entry)
                 var text: String = spelling
                 if let slash = spelling.lastIndex(of: "/"),
                     let declared = HTTPProtocol(rawValue: spelling[slash...].dropFirst().lowercased())
@@ -97,7 +98,7 @@ extension ConfigurationKey {
                 try plain.read(port.description, names, &configuration)
                 configuration.targets[port] = target == port.port ? nil : target
             },
-            value: { configuration in .list(configuration.serves.map(configuration.servesEntry)) },
+            value: { configuration in .list(configuration.serves.map(configuration.servesConfigEntry)) },
             differs: {
                 plain.differs($0, $1) || $0.targets != $1.targets || $0.httpPorts != $1.httpPorts
                     || $0.portsBalancedByConnection != $1.portsBalancedByConnection
@@ -132,7 +133,7 @@ extension ConfigurationKey {
     }
 
     /// Separates `8080/http,balance=connection` into the port and the option's value.
-    private static func splitBalanceOption(_ entry: String) -> (String, String?) {
+    private static func splitPortAndBalanceOption(_ entry: String) -> (String, String?) {
         let parts: [Substring] = entry.split(separator: ",", maxSplits: 1)
         guard parts.count == 2, parts[1].hasPrefix("balance=") else { return (entry, nil) }
         return (String(parts[0]), String(parts[1].dropFirst("balance=".count)))

@@ -56,7 +56,7 @@ package enum StandaloneSidecarMode {
             // Warn if the program serves on the same port, because it can't listen on 0.0.0.0 while the sidecar listens on that
             // port at another address.
             let isShared: Bool = configuration.serves.contains {
-                configuration.programPort(of: $0) == line.port
+                configuration.programListeningPort(forDialled: $0) == line.port
             }
             return "the program reaches \(callee):\(ServicePort(line.target, line.port.protocol)) at "
                 + "\(Endpoint(address, line.port.port))"

@@ -56,9 +56,9 @@ extension ConfigurationGrammar {
         text.lowercased() == "none" ? nil : try TelemetryEndpoint(parsing: text)
     }
 
-    package static func parseRecordRequirement(
+    package static func parseFlowRecordRequirement(
         _ text: String
-    ) throws(ConfigurationError) -> WorkloadConfiguration.RecordRequirement {
+    ) throws(ConfigurationError) -> WorkloadConfiguration.FlowRecordFailurePolicy {
         try parseKeyword(text, of: "records", fix: "use optional or required")
     }
 }

@@ -44,7 +44,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
 
     private static let hyphen = UInt8(ascii: "-")
 
-    package func covers(_ version: VersionPrefix) -> Bool {
+    package func isPrefix(of version: VersionPrefix) -> Bool {
         guard !label.isEmpty, version.label.utf8.count > label.utf8.count else {
             return version.label == label
         }

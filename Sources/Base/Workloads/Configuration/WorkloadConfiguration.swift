@@ -56,14 +56,14 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     }
 
     /// How new flows are handled while their records can't be stored.
-    package enum RecordRequirement: String, Hashable, Sendable {
+    package enum FlowRecordFailurePolicy: String, Hashable, Sendable {
         /// New flows are allowed. Lost records are counted, and the records show a gap.
         case optional
         /// Flows are refused.
         case required
     }
 
-    package struct AcceptRule: Hashable, Sendable {
+    package struct InboundAccessRule: Hashable, Sendable {
         package var from: IdentityPattern
         /// The ports that the caller may connect to; empty for all ports in `serves`.
         package var ports: [UInt16]
@@ -76,7 +76,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         }
     }
 
-    package struct CallRule: Hashable, Sendable {
+    package struct OutboundAccessRule: Hashable, Sendable {
         package var target: WorkloadName
         /// The callee's port; nil for any port that the callee permits. If a port is given, the caller's sidecar listens on that
         /// port from startup, and connections wait until the callee is available.
@@ -104,8 +104,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var httpPorts: [ServicePort: HTTPProtocol] = [:]
     /// The HTTP ports that have `balance: connection`.
     package var portsBalancedByConnection: Set<ServicePort> = []
-    package var accepts: [AcceptRule]
-    package var calls: [CallRule]
+    package var accepts: [InboundAccessRule]
+    package var calls: [OutboundAccessRule]
     package var egress: [Egress]
     /// The host ports that are forwarded to the workload.
     package var publish: [PortPublication] = []
@@ -126,9 +126,9 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var listen: [String]
     /// The `address:port` endpoints that announcements carry instead of the listening addresses.
     package var advertise: [String]
-    package var records: RecordRequirement
+    package var records: FlowRecordFailurePolicy
     /// The retention limits for flow records.
-    package var recordBound = RecordRetention()
+    package var recordBound = FlowRecordRetentionLimits()
     /// The collector that receives a span for each flow; nil for none.
     package var telemetry: TelemetryEndpoint?
     /// How much of the program's output is retained when it has no terminal; nil to retain none.
@@ -167,12 +167,12 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         }
 
         /// How to treat commands that are atomic only on their own replica: `SET NX`, `WATCH` and scripts.
-        package enum ConditionalCommandPolicy: String, Hashable, Sendable, CaseIterable {
+        package enum LocallyAtomicCommandPolicy: String, Hashable, Sendable, CaseIterable {
             case allow, warn, deny
         }
 
         package var fsync = DiskFlushPolicy.interval
-        package var conditional = ConditionalCommandPolicy.allow
+        package var conditional = LocallyAtomicCommandPolicy.allow
         /// The memory limit for keys and values, in bytes. Writes beyond it are rejected.
         package var memory: UInt64 = 256 << 20
         /// The number of replicas that vote on each change, with `strong` consistency.
@@ -275,7 +275,7 @@ extension WorkloadConfiguration {
                     .text($0.target.description), $0.port.map { .unsigned(UInt64($0)) } ?? .null,
                 ])
             })
-        let lines = Egress.encodeEntries(egress)
+        let lines = Egress.encodeAsHostPortPairsAndOthers(egress)
         fields[FieldKey.egress] = lines.pairs
         fields[FieldKey.egressRanges] = lines.others
         fields[FieldKey.datapath] = .text(datapath.rawValue)
@@ -284,7 +284,7 @@ extension WorkloadConfiguration {
         fields[FieldKey.listen] = .texts(listen)
         fields[FieldKey.advertise] = .texts(advertise)
         if records != .optional { fields[FieldKey.records] = .text(records.rawValue) }
-        if recordBound != RecordRetention() { fields[FieldKey.recordBound] = recordBound.item }
+        if recordBound != FlowRecordRetentionLimits() { fields[FieldKey.recordBound] = recordBound.item }
         fields[FieldKey.telemetry] = telemetry.map { .text($0.description) }
         if state != StateStoreSettings() {
             fields[FieldKey.state] = state.item
@@ -333,16 +333,16 @@ extension WorkloadConfiguration {
         version = try fields.text(FieldKey.version, "version")
         command = try fields.texts(FieldKey.command, "command")
         user = User(spelling: try fields.text(FieldKey.user, "user"))
-        for item in try fields.array(FieldKey.serves, "serves") { try decodeAndAddServedPort(item) }
+        for item in try fields.array(FieldKey.serves, "serves") { try addServedPort(decoding: item) }
         for item in try fields.array(FieldKey.accepts, "accepts") where withPeers {
-            accepts.append(try AcceptRule(row: item))
+            accepts.append(try InboundAccessRule(row: item))
         }
         for item in try fields.array(FieldKey.calls, "calls") where withPeers {
             let row = try CBORFields(array: item, of: "calls", count: 2)
             let names = try row.text(0).split(separator: "/").map(String.init)
             try row.require(names.count == 2)
             let target = try WorkloadConfiguration.decodeWorkloadName(namespace: names[0], name: names[1])
-            calls.append(CallRule(target: target, port: row[1] == .null ? nil : try row.port(1)))
+            calls.append(OutboundAccessRule(target: target, port: row[1] == .null ? nil : try row.port(1)))
         }
         egress = try fields.array(FieldKey.egress, "egress").map(Egress.init(pair:))
         datapath = try fields.enumCase(FieldKey.datapath, "datapath")
@@ -368,9 +368,10 @@ extension WorkloadConfiguration {
         }
         if let item = fields[FieldKey.state] { state = try StateStoreSettings(item) }
         network = try NetworkSettings(fields[FieldKey.network])
-        try Egress.insertDecodedEntries(fields.optionalArray(FieldKey.egressRanges, "egress"), into: &egress)
+        try Egress.decodeAndInsertIndexedEntries(
+            fields.optionalArray(FieldKey.egressRanges, "egress"), into: &egress)
         publish = try fields.optionalArray(FieldKey.publish, "publish").map(PortPublication.init)
-        if let item = fields[FieldKey.recordBound] { recordBound = try RecordRetention(item) }
+        if let item = fields[FieldKey.recordBound] { recordBound = try FlowRecordRetentionLimits(item) }
         if let item = fields[FieldKey.log] { log = try OutputRetention(item) }
         if let item = fields[FieldKey.health] { health = try HealthCheck(item) }
         if fields.has(FieldKey.restart) {

@@ -14,12 +14,12 @@ package struct ImageDigests: Hashable, Sendable {
     package init(parsing text: String) {
         for word in text.split(separator: " ").prefix(Limits.workloadProgramsMaximum + 1) {
             let parts = word.split(separator: "=", maxSplits: 1).map(String.init)
-            guard let digest = parts.last, ImageName.isDigest(digest) else { continue }
+            guard let digest = parts.last, ContainerImageName.isDigest(digest) else { continue }
             if parts.count == 2 { digests[parts[0]] = digest } else { only = digest }
         }
     }
 
-    package subscript(name: ImageName) -> String? {
+    package subscript(name: ContainerImageName) -> String? {
         get { digests[name.fullName] ?? only }
         set { digests[name.fullName] = newValue }
     }

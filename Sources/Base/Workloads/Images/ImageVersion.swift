@@ -7,7 +7,7 @@ extension WorkloadConfiguration {
     /// The version that appears in certificates, and therefore in policies, records, metrics and `mesh policy split`.
     package var effectiveVersion: String {
         guard version == WorkloadConfiguration.noVersion, let image = images.first,
-            let tag = (try? ImageName(parsing: image.name))?.tag, tag != "latest",
+            let tag = (try? ContainerImageName(parsing: image.name))?.tag, tag != "latest",
             tag.utf8.count <= Limits.versionBytesMaximum
         else { return version }
         return tag

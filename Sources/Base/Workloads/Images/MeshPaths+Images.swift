@@ -34,11 +34,11 @@ extension MeshPaths {
     package var incomingImagesDirectory: String { imagesDirectory + "/coming" }
     package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 
-    package func imageMetadataFile(_ name: ImageName) -> String {
+    package func imageMetadataFile(_ name: ContainerImageName) -> String {
         "\(imageNamesDirectory)/\(SHA256.hash(Array(name.fullName.utf8)).hex)"
     }
 
-    package func imageMetadataFile(_ name: ImageName, pinned digest: String) -> String {
+    package func imageMetadataFile(_ name: ContainerImageName, pinned digest: String) -> String {
         "\(pinnedImagesDirectory)/\(SHA256.hash(Array("\(name.fullName) \(digest)".utf8)).hex)"
     }
 
@@ -52,7 +52,7 @@ extension MeshPaths {
     }
 
     /// Returns the directory of a managed workload's changes to its image's files, with one subdirectory per instance: `0`, `1`, …
-    package func managedImageChangesDirectory(_ workload: WorkloadName) -> String {
+    package func managedWritableLayersDirectory(of workload: WorkloadName) -> String {
         "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }
 
@@ -69,13 +69,14 @@ extension MeshPaths {
 
     /// Returns the path of a marker file for data outside volumes. While the file exists, the workload's first instance waits for
     /// this host to reboot instead of moving to another host.
-    package func localDataMarkerFile(of workload: WorkloadName) -> String {
-        managedImageChangesDirectory(workload) + "/0/has-data"
+    package func dataOutsideVolumesMarkerFile(of workload: WorkloadName) -> String {
+        managedWritableLayersDirectory(of: workload) + "/0/has-data"
     }
 
     /// Returns the directory of a volume that the image declares, inside an instance's directory of changes.
-    package static func imageVolumeDirectory(for target: String, inChangesDirectory changes: String) -> String
-    {
+    package static func imageDeclaredVolumeDirectory(
+        forMountPoint target: String, inChangesDirectory changes: String
+    ) -> String {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
     }
 
@@ -115,11 +116,11 @@ extension MeshPaths {
     /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
     package func pauseMarkerFile(ofLauncher launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
-    /// Returns the path of a marker file for a generated volume (see `GeneratedVolume`). The marker exists while the volume's
+    /// Returns the path of a marker file for a generated volume (see `GeneratedVolumeNaming`). The marker exists while the volume's
     /// directory holds a frozen copy of files that an earlier release embedded in a deployment order.
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
-    package func generatedVolumeMarkerFile(of volume: String) -> String {
+    package func frozenGeneratedVolumeMarkerFile(of volume: String) -> String {
         "\(volumeRecordsDirectory)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
     }
 

@@ -31,6 +31,6 @@ package struct MultiPlatformImageInfo: Hashable, Sendable {
         architecture = try fields.text(0)
         index = try fields.text(1)
         platforms = try fields.texts(2)
-        try fields.require(index.isEmpty || ImageName.isDigest(index))
+        try fields.require(index.isEmpty || ContainerImageName.isDigest(index))
     }
 }

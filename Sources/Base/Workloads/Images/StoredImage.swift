@@ -72,7 +72,7 @@ extension StoredImage {
     }
 
     package func encoded() -> [UInt8] {
-        var fields = VersionedFields()
+        var fields = VersionedCBORFields()
         fields.known[FieldKey.name] = .text(name)
         fields.known[FieldKey.digest] = .text(digest)
         fields.known[FieldKey.entrypoint] = .texts(entrypoint)
@@ -96,8 +96,8 @@ extension StoredImage {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
-        let fields = try VersionedFields(
+    package init(canonical bytes: [UInt8]) throws(VersionedCBORFields.DecodingFailure) {
+        let fields = try VersionedCBORFields(
             canonical: bytes, of: "image", keys: FieldKey.name...FieldKey.hasOneOwner,
             later: [FieldKey.index, FieldKey.platforms]
         ).known
@@ -106,7 +106,7 @@ extension StoredImage {
                 name: try fields.text(FieldKey.name, "name"),
                 digest: try fields.text(FieldKey.digest, "digest"))
             // Validate the digest, because it becomes the name of a directory.
-            guard ImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
+            guard ContainerImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
             entrypoint = try fields.texts(FieldKey.entrypoint, "entrypoint")
             command = try fields.texts(FieldKey.command, "command")
             environment = try fields.texts(FieldKey.environment, "environment")
@@ -124,7 +124,7 @@ extension StoredImage {
             if fields.has(FieldKey.index) {
                 index = try fields.text(FieldKey.index, "index")
                 platforms = try fields.texts(FieldKey.platforms, "platforms")
-                guard ImageName.isDigest(index) else { throw .unexpected(field: "index") }
+                guard ContainerImageName.isDigest(index) else { throw .unexpected(field: "index") }
             }
             // Reject NUL bytes, which would truncate a C string.
             for text in entrypoint + command + environment + volumes + [user, directory]

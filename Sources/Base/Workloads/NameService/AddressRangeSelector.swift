@@ -17,8 +17,8 @@ package struct AddressRangeSelector {
 
     package init(_ configuration: WorkloadConfiguration) { self.configuration = configuration }
 
-    package var ranges: LaunchAddressRanges {
-        if case .range(let range) = configuration.network.addresses { return LaunchAddressRanges(range) }
+    package var ranges: InstanceAddressRanges {
+        if case .range(let range) = configuration.network.addresses { return InstanceAddressRanges(range) }
         let taken = hostNetworks + egressNetworks
         var former = kept ?? preset ?? (isEarlier ? .original : nil)
         if configuration.network.addresses == .private, former == .original { former = nil }
@@ -26,7 +26,7 @@ package struct AddressRangeSelector {
             former.flatMap { containsEgressDestination($0) ? nil : $0 }
             ?? VirtualAddressRange.firstFreeRange(avoiding: taken)
         let other = own == .original ? VirtualAddressRange.usual : .original
-        return LaunchAddressRanges(
+        return InstanceAddressRanges(
             own, alias: own == preset || taken.contains(where: other.overlaps) ? nil : other)
     }
 

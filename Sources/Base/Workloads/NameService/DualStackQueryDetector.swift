@@ -20,8 +20,8 @@ package struct DualStackQueryDetector: Sendable {
     package init() {}
 
     /// Records a query, and returns whether it is an AAAA query that follows an A query for the same name from the same source.
-    package mutating func recordAndCheckPaired(
-        _ kind: NameServiceQuery.Kind, _ name: String, from source: Endpoint
+    package mutating func recordQueryAndCheckIfPairedAAAA(
+        kind: NameServiceQuery.Kind, name: String, from source: Endpoint
     ) -> Bool {
         let question = RecentQuery(source: source, name: name)
         switch kind {

@@ -11,7 +11,7 @@ package struct HostsFile: Sendable {
     /// Returns whether the file lists `name`, which must be in lower case and without a trailing dot.
     package func contains(_ name: String) -> Bool {
         let wanted: [UInt8] = Array(name.utf8)
-        return firstEntry { words in
+        return fieldsOfFirstLine { words in
             words.dropFirst().contains { word in
                 word.count == wanted.count && word.elementsEqual(wanted) { HostsFile.lowerCase($0) == $1 }
             }
@@ -21,7 +21,7 @@ package struct HostsFile: Sendable {
     /// Returns the first name on the address's first line, as gethostbyaddr(3) does. Returns nil if there is no such line or the
     /// name is invalid.
     package func name(of address: IPAddress) -> String? {
-        let entry: [ArraySlice<UInt8>]? = firstEntry { words in
+        let entry: [ArraySlice<UInt8>]? = fieldsOfFirstLine { words in
             // Skip 0.x addresses without parsing them, because blocklists have very many lines for 0.0.0.0.
             !words[0].starts(with: "0.".utf8)
                 && IPAddress(literal: String(decoding: words[0], as: UTF8.self)) == address
@@ -32,7 +32,7 @@ package struct HostsFile: Sendable {
     }
 
     /// The words of the first matching line that has an address and a name.
-    private func firstEntry(where matches: ([ArraySlice<UInt8>]) -> Bool) -> [ArraySlice<UInt8>]? {
+    private func fieldsOfFirstLine(where matches: ([ArraySlice<UInt8>]) -> Bool) -> [ArraySlice<UInt8>]? {
         for line in bytes.split(separator: UInt8(ascii: "\n")) {
             let text: ArraySlice<UInt8> = line.prefix { $0 != UInt8(ascii: "#") }
             let words: [ArraySlice<UInt8>] = text.split { $0 == 32 || $0 == 9 || $0 == 13 }

@@ -72,7 +72,7 @@ package enum MeshDNSNames {
         else { return nil }
         let rest = String(labels[1].dropFirst(versionMark.utf8.count))
         if labels[1].hasPrefix(versionMark) { return VersionPrefix(rest).map { .version(workload, $0) } }
-        return labels[1].hasPrefix(instanceMark) && InstanceAddressTag.isValidLabel(rest)
+        return labels[1].hasPrefix(instanceMark) && InstanceAddressHashInput.isValidLabel(rest)
             ? .instance(workload, rest) : nil
     }
 
@@ -90,7 +90,7 @@ package enum MeshDNSNames {
                 // Skip repeated dashes. An instance's hostname is `web--2` instead of `web-2` if `web-2` is the name of another
                 // workload.
                 let label = String(text[dash...].drop { $0 == "-" })
-                guard InstanceAddressTag.isValidLabel(label),
+                guard InstanceAddressHashInput.isValidLabel(label),
                     let workload = try? WorkloadName(namespace: namespace, name: String(text[..<dash]))
                 else { return nil }
                 return (workload, label, text != whole)

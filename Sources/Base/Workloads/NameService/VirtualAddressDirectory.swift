@@ -38,17 +38,18 @@ package struct VirtualAddressDirectory: Sendable {
         }
         holders[address, default: []].append(own)
         guard let salt = spec.addressing?.salt else { return }
-        for (address, label) in instanceAddresses(of: spec, salt: salt) {
+        for (address, label) in computeInstanceAddresses(of: spec, salt: salt) {
             holders[address, default: []].append(AddressOwner(workload: name, label: label))
         }
     }
 
-    private func instanceAddresses(of spec: WorkloadSpec, salt: UInt16) -> [(address: UInt32, label: String)]
-    {
+    private func computeInstanceAddresses(of spec: WorkloadSpec, salt: UInt16) -> [(
+        address: UInt32, label: String
+    )] {
         let labels: [String] =
             spec.placement.maximumInstanceCount.map { (0..<$0).map { "\($0 + 1)" } } ?? hosts
         return labels.map { label in
-            let tag = InstanceAddressTag(label: label, salt: salt)
+            let tag = InstanceAddressHashInput(label: label, salt: salt)
             return (
                 VirtualAddressTable.preferredAddress(spec.workload, instance: tag, domain: domain), tag.label
             )
@@ -57,11 +58,11 @@ package struct VirtualAddressDirectory: Sendable {
 
     /// Returns a salt from which each instance of the workload derives an unused address. Prefers the `former` salt, because
     /// changing the salt requires a restart. If every salt causes a collision, returns `former`, or 0 if that is nil.
-    package func collisionFreeSalt(for spec: WorkloadSpec, preferring former: UInt16?) -> UInt16 {
+    package func chooseInstanceAddressSalt(for spec: WorkloadSpec, preferring former: UInt16?) -> UInt16 {
         let own: UInt32 = VirtualAddressTable.preferredAddress(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
             var taken: Set<UInt32> = [own]
-            return instanceAddresses(of: spec, salt: salt).allSatisfy { address, _ in
+            return computeInstanceAddresses(of: spec, salt: salt).allSatisfy { address, _ in
                 taken.insert(address).inserted
                     && (holders[address] ?? []).allSatisfy { $0.workload == spec.workload }
             }

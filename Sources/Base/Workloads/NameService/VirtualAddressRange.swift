@@ -62,7 +62,7 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
     }
 
     /// Returns the address in this range that has the same offset as `address` has in its own range.
-    package func addressWithSameOffset(as address: UInt32) -> UInt32 {
+    package func translateIntoThisRange(_ address: UInt32) -> UInt32 {
         first | address & ~VirtualAddressRange.mask
     }
 
@@ -85,7 +85,7 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
 }
 
 /// The address ranges of one launch, which its launcher writes to the instance's directory.
-package struct LaunchAddressRanges: Hashable, Sendable {
+package struct InstanceAddressRanges: Hashable, Sendable {
     package var own: VirtualAddressRange
     /// A second address range through which this workload also reaches peers on the `veth` datapath. A peer that uses this range
     /// may send addresses from it to this workload's program.

@@ -13,7 +13,7 @@
 //   The instances of one version (`web.v--2.mesh`) have their own address, assigned in the same way. So do the other instances of
 //   the sidecar's own workload, because traffic to the workload's own address never leaves the program's network.
 //
-//   A single instance's address is the hash of its `InstanceAddressTag`, without probing for a free address. These entries aren't
+//   A single instance's address is the hash of its `InstanceAddressHashInput`, without probing for a free address. These entries aren't
 //   stored on disk, because that instance's sidecar sends the tag again to a replacement sidecar.
 //
 //   On the veth datapath each entry also has an IPv6 address. 40 bits of the domain's id form a unique local /48 (RFC 4193), the
@@ -42,17 +42,17 @@ package struct VirtualAddressTable: Sendable {
     package var own: WorkloadName?
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
-    private var addressOfVersion: [VersionName: UInt32] = [:]
+    private var addressOfVersion: [WorkloadVersionKey: UInt32] = [:]
     private var versionAt: [UInt32: VersionPrefix] = [:]
 
-    private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceAddressTag)] = [:]
+    private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceAddressHashInput)] = [:]
     /// For each workload, its instances by tag. Each value holds the instance's address, and its position in the sequence in
     /// which the instances were first seen.
-    private var instancesOf: [WorkloadName: [InstanceAddressTag: (address: UInt32, order: Int)]] = [:]
+    private var instancesOf: [WorkloadName: [InstanceAddressHashInput: (address: UInt32, order: Int)]] = [:]
     /// The maximum number of entries for one workload's instances, so that no peer can fill the table.
     private static let instancesMaximum = 2_048
 
-    private struct VersionName: Hashable {
+    private struct WorkloadVersionKey: Hashable {
         var workload: WorkloadName
         var version: VersionPrefix
     }
@@ -68,7 +68,7 @@ package struct VirtualAddressTable: Sendable {
     /// Returns the hash-derived address that `workload`, or its `instance`, gets unless another entry has taken that address. A
     /// sidecar's own workload always gets its hash-derived address.
     package static func preferredAddress(
-        _ workload: WorkloadName, instance: InstanceAddressTag? = nil, domain: TrustDomainID,
+        _ workload: WorkloadName, instance: InstanceAddressHashInput? = nil, domain: TrustDomainID,
         in range: VirtualAddressRange = .original
     ) -> UInt32 {
         let name: String = workload.description + (instance.map { " \($0.label) \($0.salt)" } ?? "")
@@ -102,7 +102,7 @@ package struct VirtualAddressTable: Sendable {
     package mutating func assignAddress(
         to workload: WorkloadName, version: VersionPrefix
     ) -> (address: UInt32, isNew: Bool)? {
-        let name = VersionName(workload: workload, version: version)
+        let name = WorkloadVersionKey(workload: workload, version: version)
         if let address = addressOfVersion[name] { return (address, false) }
         guard
             let address = nextFreeAddress(
@@ -110,13 +110,13 @@ package struct VirtualAddressTable: Sendable {
         else {
             return nil
         }
-        record(address, for: name)
+        recordVersionAddress(address, for: name)
         return (address, true)
     }
 
     /// Returns the address of one instance, assigning it if needed. Returns nil if another entry has that address, or the
     /// workload has too many entries.
-    package mutating func assignAddress(to workload: WorkloadName, instance tag: InstanceAddressTag)
+    package mutating func assignAddress(to workload: WorkloadName, instance tag: InstanceAddressHashInput)
         -> UInt32?
     {
         if let known = instancesOf[workload]?[tag] { return known.address }
@@ -132,13 +132,16 @@ package struct VirtualAddressTable: Sendable {
     }
 
     /// Returns the most recently added tag with this label.
-    package func latestInstanceTag(of workload: WorkloadName, label: String) -> InstanceAddressTag? {
+    package func latestInstanceTag(of workload: WorkloadName, label: String) -> InstanceAddressHashInput? {
         instancesOf[workload]?.filter { $0.key.label == label }.max { $0.value.order < $1.value.order }?.key
     }
 
-    package func instanceTag(at address: UInt32) -> InstanceAddressTag? { instanceEntry(at: address)?.tag }
+    package func instanceTag(at address: UInt32) -> InstanceAddressHashInput? {
+        instanceEntry(at: address)?.tag
+    }
 
-    private func instanceEntry(at address: UInt32) -> (workload: WorkloadName, tag: InstanceAddressTag)? {
+    private func instanceEntry(at address: UInt32) -> (workload: WorkloadName, tag: InstanceAddressHashInput)?
+    {
         instanceAt.isEmpty
             ? nil : instanceAt[address] ?? instanceAt[address &- VirtualAddressTable.localOffset]
     }
@@ -150,7 +153,7 @@ package struct VirtualAddressTable: Sendable {
     /// Whether the table could give this address to a workload or an instance.
     package func isAssignable(_ address: UInt32) -> Bool { address &- first < VirtualAddressTable.count }
 
-    private mutating func record(_ address: UInt32, for name: VersionName) {
+    private mutating func recordVersionAddress(_ address: UInt32, for name: WorkloadVersionKey) {
         addressOfVersion[name] = address
         workloadAt[address] = name.workload
         versionAt[address] = name.version
@@ -179,7 +182,9 @@ package struct VirtualAddressTable: Sendable {
             ? own ?? found : found ?? instanceEntry(at: address)?.workload
     }
 
-    package static func loopbackSourceAddress(of address: UInt32) -> UInt32 { address + localOffset }
+    package static func sourceAddressForLoopbackDelivery(from address: UInt32) -> UInt32 {
+        address + localOffset
+    }
     package static func isLoopbackSourceAddress(_ address: UInt32) -> Bool { address & networkBit != 0 }
 
     // MARK: IPv6
@@ -195,7 +200,7 @@ package struct VirtualAddressTable: Sendable {
     package func ipv4Address(for address: IPAddress) -> UInt32? {
         if let number = address.v4 {
             return VirtualAddressRange(containing: number) == alias
-                ? range.addressWithSameOffset(as: number) : number
+                ? range.translateIntoThisRange(number) : number
         }
         let isOurs =
             address.high & ~VirtualAddressTable.localBit == VirtualAddressTable.ipv6Prefix(of: domain)
@@ -250,7 +255,7 @@ package struct VirtualAddressTable: Sendable {
         for row in fields[2]?.asArray ?? [] {
             let (address, workload, version) = try decodeRow(row)
             guard let version, workloadAt[address] == nil else { throw .unexpected(field: "addresses") }
-            record(address, for: VersionName(workload: workload, version: version))
+            recordVersionAddress(address, for: WorkloadVersionKey(workload: workload, version: version))
         }
     }
 

@@ -17,13 +17,13 @@ package struct ListenerAddress: Hashable, Sendable {
     /// - Parameters:
     ///   - own: the workload's IPv4 address in the mesh.
     ///   - twin: its IPv6 address; nil if no connections arrive over IPv6.
-    package func isReachable(viaIPv4 own: IPAddress?, orIPv6 twin: IPAddress?) -> Bool {
+    package func isReachableFromMesh(ipv4Address own: IPAddress?, ipv6Address twin: IPAddress?) -> Bool {
         if let number = address.v4 { return number == 0 || number == 0x7F00_0001 || address == own }
         if address.high == 0, address.low == 0 { return takesIPv4 || twin != nil }
         // Treat an IPv4-mapped address (::ffff:0:0/96) as its IPv4 address.
         if address.high == 0, address.low >> 32 == 0xFFFF {
             let mapped = IPAddress(v4: UInt32(truncatingIfNeeded: address.low))
-            return ListenerAddress(mapped).isReachable(viaIPv4: own, orIPv6: nil)
+            return ListenerAddress(mapped).isReachableFromMesh(ipv4Address: own, ipv6Address: nil)
         }
         return twin != nil && (address == twin || address.high == 0 && address.low == 1)
     }

@@ -26,7 +26,7 @@ package enum MulticastDiscoveryGroup: CaseIterable, Sendable {
 
     /// Rewrites an mDNS query so that all its questions request multicast answers (RFC 6762 §5.4). A unicast answer to port 5353
     /// of the querier's address would bypass the relay.
-    package func requestingMulticastAnswers(_ data: [UInt8]) -> [UInt8] {
+    package func queryRequestingMulticastAnswers(_ data: [UInt8]) -> [UInt8] {
         guard self == .mdns, data.count > 12, data[2] & 0x80 == 0 else { return data }
         var (data, offset) = (data, 12)
         for _ in 0..<(Int(data[4]) << 8 | Int(data[5])) {
@@ -104,7 +104,7 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 }
 
 /// The workload's network interface, which connects it to the mesh.
-package enum WorkloadInterface {
+package enum WorkloadNetworkInterface {
     package static let name = "eth0"
     /// The candidate interface indexes on the `veth` datapath. The first free one is used.
     package static let indexes: [Int32] = [10, 1_000]

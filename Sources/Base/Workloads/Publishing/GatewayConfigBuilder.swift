@@ -18,8 +18,9 @@ package enum GatewayConfigBuilder {
         var claims: [(time: UInt64, rank: Int, line: PortPublication)] = []
         for spec in specs {
             for line in spec.gatewayPublications {
-                let time: UInt64 = spec.placement.firstClaimTime(of: .published(line.port))
-                guard !sites.contains(where: { $0.siteClaimTime(at: line.port) ?? .max < time }) else {
+                let time: UInt64 = spec.placement.timeFirstClaimed(.published(line.port))
+                guard !sites.contains(where: { $0.timeSitesFirstClaimed(port: line.port) ?? .max < time })
+                else {
                     continue
                 }
                 let isHeld: Bool = held.contains { $0.callee == line.callee && $0.sharesSocket(with: line) }
@@ -37,7 +38,9 @@ package enum GatewayConfigBuilder {
         gateway.publish.sort { ($0.port, $0.spelling) < ($1.port, $1.spelling) }
         for line in gateway.publish {
             guard
-                let call = line.callee.map({ WorkloadConfiguration.CallRule(target: $0, port: line.target) }),
+                let call = line.callee.map({
+                    WorkloadConfiguration.OutboundAccessRule(target: $0, port: line.target)
+                }),
                 !gateway.calls.contains(call)
             else { continue }
             gateway.calls.append(call)
@@ -47,13 +50,13 @@ package enum GatewayConfigBuilder {
 
     /// Returns the spec that a runner uses to keep the gateway running. The gateway's configuration can change without a restart.
     package static func workloadSpec(forGateway gateway: WorkloadConfiguration) -> WorkloadSpec {
-        func yamlList(_ key: String, _ entries: [String]) -> String {
+        func yamlListText(_ key: String, _ entries: [String]) -> String {
             "\(key):\n" + entries.map { "  - \"\($0)\"\n" }.joined()
         }
         let text =
             "mesh: 1\nnamespace: \(gateway.workload.namespace)\nworkload: \(gateway.workload.name)\n"
-            + yamlList("calls", gateway.calls.map(\.spelling))
-            + yamlList("publish", gateway.publish.map(\.spellingWithOptions))
+            + yamlListText("calls", gateway.calls.map(\.spelling))
+            + yamlListText("publish", gateway.publish.map(\.spellingWithOptions))
         var spec = WorkloadSpec(
             workload: gateway.workload, configuration: Array(text.utf8), source: "mesh", directory: "/")
         spec.compiled = gateway.encoded()
@@ -76,7 +79,9 @@ extension WorkloadSpec {
 extension WorkloadConfiguration {
     /// Allows the workload `opener` to connect to the target ports of `published`. `opener` is the workload that opens the host
     /// ports for this workload. Uses only config keys that earlier releases know.
-    package mutating func allowCalls(from opener: WorkloadName, for published: [PortPublication]) {
+    package mutating func allowCallsToPublishedPorts(
+        from opener: WorkloadName, publications published: [PortPublication]
+    ) {
         let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
         if serves.isEmpty {
             // If `serves` is empty, TCP ports are detected automatically. UDP ports aren't, so `serves` must list them or contain
@@ -85,7 +90,7 @@ extension WorkloadConfiguration {
                 serves = accepts.isEmpty ? targets : [.any]
             }
         } else if !serves.contains(.any),
-            case let more = targets.filter({ !serves.contains($0) && !isInServedRange($0) }),
+            case let more = targets.filter({ !serves.contains($0) && !isInServedPortRange($0) }),
             !more.isEmpty
         {
             for index in accepts.indices where accepts[index].ports.isEmpty && accepts[index].requests.isEmpty
@@ -96,7 +101,7 @@ extension WorkloadConfiguration {
         }
         let index: Int? = accepts.firstIndex { $0.from == opener.pattern && $0.requests.isEmpty }
         let former: [UInt16] = index.map { accepts[$0].ports } ?? []
-        let rule = AcceptRule(from: opener.pattern, ports: Set(former + targets.map(\.port)).sorted())
+        let rule = InboundAccessRule(from: opener.pattern, ports: Set(former + targets.map(\.port)).sorted())
         if let index {
             accepts[index] = rule
         } else {

@@ -41,7 +41,8 @@ package struct PortForwardingTarget: Hashable, Sendable {
 
 extension WorkloadConfiguration {
     /// Returns the workload and port that a published port is forwarded to, or nil if the port isn't forwarded to another workload.
-    package func forwardingTarget(of publication: PortPublication) -> PortForwardingTarget? {
+    package func targetWorkloadAndPort(ofPublishedPort publication: PortPublication) -> PortForwardingTarget?
+    {
         let port = ServicePort(publication.target, publication.port.protocol)
         if let callee = publication.callee {
             return PortForwardingTarget(port: port, callee: callee, target: port.port)
@@ -65,7 +66,7 @@ extension WorkloadConfiguration {
         var direct = self
         direct.command = []
         direct.publish = publish.compactMap { publication in
-            guard let way = forwardingTarget(of: publication) else { return nil }
+            guard let way = targetWorkloadAndPort(ofPublishedPort: publication) else { return nil }
             var line = publication
             line.callee = way.callee
             line.target = way.target

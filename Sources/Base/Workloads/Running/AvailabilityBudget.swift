@@ -3,19 +3,19 @@
 import Primitives
 
 package struct AvailabilityBudget: Hashable, Sendable {
-    package enum Amount: Hashable, Sendable {
+    package enum CountOrPercentage: Hashable, Sendable {
         case number(UInt64)
         /// A percentage of the desired instances, rounded up.
         case share(UInt64)
     }
 
-    package var amount: Amount
+    package var amount: CountOrPercentage
     /// If true, `amount` is how many instances may be unavailable. If false, it is how many must be ready.
     package var isMissing = false
     /// The group of workloads in the same namespace that share this budget; empty if it isn't shared.
     package var group = ""
 
-    package init(_ amount: Amount) { self.amount = amount }
+    package init(_ amount: CountOrPercentage) { self.amount = amount }
 
     /// Returns how many of `count` instances may be unavailable at once.
     package func maximumUnavailable(of count: UInt64) -> UInt64 {
@@ -34,7 +34,7 @@ extension AvailabilityBudget {
     private static let fix = "write 2, 50% or {missing: 1}"
 
     /// Parses an amount such as `2` or `50%`.
-    package static func parseAmount(_ text: String) throws(ConfigurationError) -> Amount {
+    package static func parseAmount(_ text: String) throws(ConfigurationError) -> CountOrPercentage {
         let isShare = text.hasSuffix("%")
         guard let number = UInt64(isShare ? text.dropLast().filter { $0 != " " } : text),
             number <= (isShare ? 100 : Limits.instancesMaximum)
@@ -43,7 +43,7 @@ extension AvailabilityBudget {
     }
 
     /// Parses one value of the `available` key: `2` alone, `least=2`, `missing=1`, `group=NAME`, or `none`, which clears `budget`.
-    package static func parseSetting(
+    package static func parseAvailableValue(
         _ text: String, into budget: inout AvailabilityBudget?
     ) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)

@@ -7,7 +7,7 @@ package struct HealthCheck: Hashable, Sendable {
         /// A command that runs inside the workload, and passes if it exits with 0.
         case command([String])
         /// An HTTP or TCP probe that is made from inside the workload.
-        case probe(ServiceProbe)
+        case probe(HealthCheckPortProbe)
     }
 
     package var test: CheckMethod
@@ -44,7 +44,7 @@ package struct HealthCheck: Hashable, Sendable {
 }
 
 /// A probe of one of the workload's ports, at whichever of its addresses has a listener.
-package struct ServiceProbe: Hashable, Sendable {
+package struct HealthCheckPortProbe: Hashable, Sendable {
     package var port: UInt16
     /// The HTTP path to request; nil if a connection is enough.
     package var path: String?
@@ -71,9 +71,9 @@ extension ConfigurationGrammar {
         if ["none", "no", "off", "false"].contains(text.lowercased()) { return nil }
         guard let end = text.firstBounds(of: "://") else {
             if let port = UInt16(text), port > 0 {
-                return HealthCheck(test: .probe(ServiceProbe(port: port, path: nil)))
+                return HealthCheck(test: .probe(HealthCheckPortProbe(port: port, path: nil)))
             }
-            if let scheme = missingURLScheme(text) {
+            if let scheme = suggestedURLScheme(for: text) {
                 throw ConfigurationError(
                     "\"\(text)\" is neither a command nor a URL: \(scheme):// is missing",
                     fix: "write \(scheme)://\(text)")
@@ -108,15 +108,16 @@ extension ConfigurationGrammar {
         }
         guard let colon else {
             guard scheme == "http" else { throw ConfigurationError("\"\(text)\" has no port", fix: testFix) }
-            return HealthCheck(test: .probe(ServiceProbe(port: 80, path: path)))
+            return HealthCheck(test: .probe(HealthCheckPortProbe(port: 80, path: path)))
         }
         let port = try parsePort(String(place[place.index(after: colon)...]))
-        return HealthCheck(test: .probe(ServiceProbe(port: port, path: scheme == "http" ? path : nil)))
+        return HealthCheck(
+            test: .probe(HealthCheckPortProbe(port: port, path: scheme == "http" ? path : nil)))
     }
 
     /// Returns the URL scheme that is missing from a text such as `localhost:8080/health`. Returns nil if the text looks like a
     /// command.
-    private static func missingURLScheme(_ text: String) -> String? {
+    private static func suggestedURLScheme(for text: String) -> String? {
         guard let colon = text.firstIndex(of: ":"), colon > text.startIndex, !text.contains(" ") else {
             return nil
         }
@@ -145,7 +146,7 @@ extension ConfigurationGrammar {
         let fix = "write 30s, 1m30s or 500ms, up to one day"
         let units: [String: Double] = ["ms": 1, "us": 0.001, "s": 1_000, "m": 60_000, "h": 3_600_000]
         let plain: Double? = Double(text.filter { $0 != " " }).flatMap { $0 >= 0 ? $0 * 1_000 : nil }
-        guard let milliseconds = plain ?? DurationText.milliseconds(text.lowercased(), units: units) else {
+        guard let milliseconds = plain ?? DurationParser.milliseconds(text.lowercased(), units: units) else {
             throw ConfigurationError("\"\(text)\" is not a valid duration", fix: fix)
         }
         guard milliseconds.isFinite, milliseconds <= Double(Limits.healthDurationMaximum.milliseconds) else {
@@ -227,7 +228,8 @@ extension HealthCheck {
         retries = try fields.integer(1)
         restarts = try fields.bool(2)
         test =
-            try fields[0]?.asArray == nil ? .probe(ServiceProbe(fields.item(0))) : .command(fields.texts(0))
+            try fields[0]?.asArray == nil
+            ? .probe(HealthCheckPortProbe(fields.item(0))) : .command(fields.texts(0))
         interval = try fields.duration(3, maximum: Limits.healthDurationMaximum)
         timeout = try fields.duration(4, maximum: Limits.healthDurationMaximum)
         startPeriod = try fields.duration(5, maximum: Limits.healthDurationMaximum)
@@ -237,7 +239,7 @@ extension HealthCheck {
     }
 }
 
-extension ServiceProbe {
+extension HealthCheckPortProbe {
     var item: CBOR {
         .map([CBOR.Pair(.unsigned(UInt64(port)), path.map { .text($0) } ?? .null)])
     }

@@ -39,13 +39,15 @@ extension WorkloadSpec {
     /// scheduled job have the same ID.
     ///
     /// - Returns: nil if the domain doesn't track the workload's runs, as for a server or a workload that runs on each host.
-    package func jobRunID(turn: UInt64) -> UInt64? {
+    package func jobRunID(forTurn turn: UInt64) -> UInt64? {
         guard !isOutline, placement.count != .eachHost, !IdentityPattern.meshOwn.matches(workload) else {
             return nil
         }
         if schedule.isSet { return 1 }
         guard restart != .always,
-            job.isDeclared || published.isEmpty && decodedConfiguration?.looksLikeServer(placement) == false
+            job.isDeclared
+                || published.isEmpty
+                    && decodedConfiguration?.hasHealthChecksPortsOrSites(placement: placement) == false
         else { return nil }
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }
@@ -57,7 +59,7 @@ extension WorkloadSpec {
 extension WorkloadConfiguration {
     /// Returns whether the workload has a health or readiness check, published ports or sites, which suggest that its program is
     /// a server.
-    package func looksLikeServer(_ placement: PlacementSettings) -> Bool {
+    package func hasHealthChecksPortsOrSites(placement: PlacementSettings) -> Bool {
         health != nil || readiness != nil || !publish.isEmpty || !placement.sites.isEmpty
     }
 }

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 package struct Mount: Hashable, Sendable {
-    package enum Role: String, Sendable {
+    package enum StorageRole: String, Sendable {
         /// The content is stored on one home host, and is copied, moved and backed up.
         case data
         /// The content is stored on one home host, which it never leaves.
@@ -34,7 +34,7 @@ package struct Mount: Hashable, Sendable {
     }
 
     /// The host and directory from which a bind mount's data originally came.
-    package struct Origin: Hashable, Sendable {
+    package struct OriginalDataLocation: Hashable, Sendable {
         /// The host's name; empty until the workload has a home host.
         package var host: String
         package var path: String
@@ -52,14 +52,14 @@ package struct Mount: Hashable, Sendable {
     package var source: Source
     package var target: String
     package var isReadOnly: Bool
-    package var role = Role.data
+    package var role = StorageRole.data
     /// The name of the volume that holds the mount's data; empty for roles other than data.
     package var volume = ""
     /// For the role `data`: the mount's directory inside `volume`, with a leading slash, or empty for the whole volume. For other
     /// roles: the trailing part of the host path that lies inside a writable bind mount.
     package var subpath = ""
     /// The host directory from which the data is initially taken; nil if there is none.
-    package var origin: Origin?
+    package var origin: OriginalDataLocation?
     /// The archive of the mounted directory, if the role is `project` and the mount is part of a domain-wide deployment order.
     package var files: ArchivedProjectDirectory?
 
@@ -130,7 +130,7 @@ extension Mount {
             }
         try self.init(source, at: fields.text(2), isReadOnly: fields.bool(3), program: fields.text(0))
         // Treat an unknown role from a later release as `local`, which keeps the workload on its current host.
-        role = Role(rawValue: try fields.text(4)) ?? .local
+        role = StorageRole(rawValue: try fields.text(4)) ?? .local
         volume = try fields.text(5)
         subpath = try fields.text(6)
         // Validate the volume and the subpath, because both become parts of paths.
@@ -141,7 +141,7 @@ extension Mount {
             "subpath")
         if let item = fields[8] { files = try ArchivedProjectDirectory(item) }
         guard let pair = try? CBORFields(array: fields[7]) else { return }
-        origin = try Origin(host: pair.text(0), path: pair.text(1))
+        origin = try OriginalDataLocation(host: pair.text(0), path: pair.text(1))
         origin?.isOptional = pair.isTrue(2)
     }
 }
@@ -183,7 +183,7 @@ extension WorkloadSpec {
     /// configs is included only if the workload mounts it as writable.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
-            GeneratedVolume.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))
+            GeneratedVolumeNaming.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))
         }
         let written: [String] = generated.isEmpty ? [] : decodedConfiguration?.writableVolumes ?? []
         return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
@@ -202,7 +202,7 @@ extension WorkloadSpec {
 
     /// Copies the mount roles from `later` into this spec, if this spec predates mount roles. This spec can then find data that
     /// has since been moved.
-    package mutating func inheritMountRoles(from later: WorkloadSpec) {
+    package mutating func copyMissingMountRoles(fromNewerSpec later: WorkloadSpec) {
         guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in
             guard let image = images.first(where: { $0.program == mount.program })?.image else {

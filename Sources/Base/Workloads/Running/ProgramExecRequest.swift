@@ -19,7 +19,7 @@ package struct ProgramExecRequest: Hashable, Sendable {
     /// Whether standard input is a terminal that becomes the program's controlling terminal.
     package var hasTerminal = false
     /// A probe to run instead of a program. `words` then only names the process.
-    package var probe: ServiceProbe?
+    package var probe: HealthCheckPortProbe?
     /// Selects the workload's program whose files and user the new process uses, by name. Nil selects the workload's first program.
     package var program: String?
     /// If this request runs a program from the workload's config, that program's name. Nil if the request runs an additional program.
@@ -79,7 +79,7 @@ extension ProgramExecRequest {
     }
 
     package func encoded() -> [UInt8] {
-        var fields = VersionedFields()
+        var fields = VersionedCBORFields()
         fields.known[Key.words] = .byteStrings(words)
         if !environment.isEmpty { fields.known[Key.environment] = .byteStrings(environment) }
         fields.known[Key.directory] = directory.map { .bytes($0) }
@@ -87,20 +87,20 @@ extension ProgramExecRequest {
         fields.known[Key.probe] = probe.map(\.item)
         fields.known[Key.program] = program.map { .text($0) }
         fields.known[Key.run] = run.map { .text($0) }
-        fields.known[Key.stopSignal] = stopSignal.map { .bitPattern($0) }
+        fields.known[Key.stopSignal] = stopSignal.map { .unsignedBitPattern(of: $0) }
         fields.known[Key.user] = user.map { .text($0) }
         if isDetached { fields.known[Key.isDetached] = .bool(true) }
         fields.known[Key.transfer] = transfer?.item
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
+    package init(canonical bytes: [UInt8]) throws(VersionedCBORFields.DecodingFailure) {
         try self.init(canonical: bytes, needsWords: true)
     }
 
     /// - Parameter needsWords: whether a command is required. False for `mesh run`, which falls back to the service's own command.
-    package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedFields.DecodingFailure) {
-        let fields = try VersionedFields(
+    package init(canonical bytes: [UInt8], needsWords: Bool) throws(VersionedCBORFields.DecodingFailure) {
+        let fields = try VersionedCBORFields(
             canonical: bytes, of: "order", keys: Key.words...Key.program,
             later: [Key.run, Key.stopSignal, Key.user, Key.isDetached, Key.transfer]
         ).known
@@ -111,7 +111,7 @@ extension ProgramExecRequest {
             }
             if fields.has(Key.directory) { directory = try fields.bytes(Key.directory, "folder") }
             if fields.has(Key.hasTerminal) { hasTerminal = try fields.bool(Key.hasTerminal, "terminal") }
-            if let item = fields[Key.probe] { probe = try ServiceProbe(item) }
+            if let item = fields[Key.probe] { probe = try HealthCheckPortProbe(item) }
             if fields.has(Key.program) { program = try fields.text(Key.program, "program") }
             if fields.has(Key.run) { run = try fields.text(Key.run, "run") }
             if fields.has(Key.stopSignal) {
@@ -134,7 +134,7 @@ extension ProgramControlMessage {
         switch self {
         case .begin: CBOR.array([.unsigned(1)]).encoded()
         case .signal(let number, let toGroup):
-            CBOR.array([.unsigned(2), .bitPattern(number), .bool(toGroup)])
+            CBOR.array([.unsigned(2), .unsignedBitPattern(of: number), .bool(toGroup)])
                 .encoded()
         case .follow(let program): CBOR.array([.unsigned(3), .text(program)]).encoded()
         }
@@ -157,10 +157,10 @@ extension ProgramExecResult {
         switch self {
         case .notStarted(let what, let fix, let code):
             CBOR.array([
-                .unsigned(1), .text(what), .text(fix), .bitPattern(code),
+                .unsigned(1), .text(what), .text(fix), .unsignedBitPattern(of: code),
             ]).encoded()
         case .ended(let status):
-            CBOR.array([.unsigned(2), .bitPattern(status)]).encoded()
+            CBOR.array([.unsigned(2), .unsignedBitPattern(of: status)]).encoded()
         }
     }
 

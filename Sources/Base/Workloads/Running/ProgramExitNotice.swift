@@ -13,7 +13,7 @@ package struct ProgramExitNotice: Hashable, Sendable {
 
     package init(waitStatus: Int32) { self.waitStatus = waitStatus }
 
-    package func encoded() -> [UInt8] { CBOR.array([.bitPattern(waitStatus)]).encoded() }
+    package func encoded() -> [UInt8] { CBOR.array([.unsignedBitPattern(of: waitStatus)]).encoded() }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         waitStatus = try CBORFields(array: CBOR(canonical: bytes)).int32FromBitPattern(0, "waitStatus")

@@ -18,15 +18,15 @@ package struct ProgramHealthChecks: Hashable, Sendable {
     /// Takes the checks from a program's config. Returns nil if it has none.
     package init?(_ program: WorkloadProgram) {
         guard program.health != nil || program.readiness != nil else { return nil }
-        func checkInProgramImage(_ check: HealthCheck?) -> HealthCheck? {
+        func checkTargetingProgramImage(_ check: HealthCheck?) -> HealthCheck? {
             guard var check else { return nil }
             // Run a check command in the program's own image, if it has one.
             if program.hasImage, case .command = check.test { check.program = check.program ?? program.name }
             return check
         }
         self.init(
-            program: program.name, health: checkInProgramImage(program.health),
-            readiness: checkInProgramImage(program.readiness))
+            program: program.name, health: checkTargetingProgramImage(program.health),
+            readiness: checkTargetingProgramImage(program.readiness))
     }
 
     package var item: CBOR {

@@ -40,7 +40,7 @@ package struct ProgramSupervisor: Sendable {
         case running(since: MonotonicTime)
     }
 
-    package struct SupervisedProgram: Sendable {
+    package struct ProgramRunState: Sendable {
         package let program: WorkloadProgram
         package fileprivate(set) var phase: Phase
         package fileprivate(set) var starts: UInt64 = 0
@@ -51,7 +51,7 @@ package struct ProgramSupervisor: Sendable {
         fileprivate var hasFinished: Bool { phase == .idle(due: nil) }
     }
 
-    package private(set) var entries: [SupervisedProgram]
+    package private(set) var entries: [ProgramRunState]
     private let ends: String
     /// The wait status that the workload will exit with, once that is decided.
     private var decided: Int32?
@@ -63,7 +63,7 @@ package struct ProgramSupervisor: Sendable {
 
     /// - Parameter ends: `all`, `any`, or the name of the program whose exit ends the workload.
     package init(_ programs: [WorkloadProgram], ends: String, at now: MonotonicTime) {
-        entries = programs.map { SupervisedProgram(program: $0, phase: .idle(due: now)) }
+        entries = programs.map { ProgramRunState(program: $0, phase: .idle(due: now)) }
         self.ends = ends
     }
 
@@ -118,7 +118,7 @@ package struct ProgramSupervisor: Sendable {
 
     // MARK: Dependencies
 
-    private func dependencies(ofProgramAt index: Int) -> [(entry: SupervisedProgram, isCompleted: Bool)] {
+    private func dependencies(ofProgramAt index: Int) -> [(entry: ProgramRunState, isCompleted: Bool)] {
         entries[index].program.needs.compactMap { need in
             entries.first { $0.program.name == need.name }.map { ($0, need.isCompleted) }
         }
@@ -221,7 +221,7 @@ extension ProgramStatus {
             standings.map {
                 .array([
                     .text($0.name), .bool($0.isRunning), .unsigned($0.since), .unsigned($0.restarts),
-                    $0.lastEnd.map { .bitPattern($0) } ?? .null,
+                    $0.lastEnd.map { .unsignedBitPattern(of: $0) } ?? .null,
                     .bool($0.startsAgain),
                 ])
             }

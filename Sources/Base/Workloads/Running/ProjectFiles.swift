@@ -36,7 +36,7 @@ package struct ArchivedProjectDirectory: Hashable, Sendable {
 }
 
 /// The archive of the files that `mesh apply` has read, for `mesh config export`.
-package struct AppliedFilesArchive: Hashable, Sendable {
+package struct AppliedConfigArchiveReference: Hashable, Sendable {
     package var digest: String
     /// The host on which the files were applied; empty if it wasn't in a domain.
     package var host: String
@@ -49,7 +49,9 @@ package struct AppliedFilesArchive: Hashable, Sendable {
     }
 
     /// Returns the most recently applied files of each namespace.
-    package static func latestByNamespace(in specs: [WorkloadSpec]) -> [String: AppliedFilesArchive] {
+    package static func latestArchivesByNamespace(in specs: [WorkloadSpec]) -> [String:
+        AppliedConfigArchiveReference]
+    {
         Dictionary(specs.compactMap { spec in spec.appliedSource.map { (spec.workload.namespace, $0) } }) {
             $0.time < $1.time ? $1 : $0
         }
@@ -75,7 +77,7 @@ extension MeshPaths {
 }
 
 extension String {
-    package var isArchiveDigest: Bool { ImageName.isDigest("sha256:" + self) }
+    package var isArchiveDigest: Bool { ContainerImageName.isDigest("sha256:" + self) }
 
     /// Whether this is a relative path without empty, `.` or `..` components.
     package var isPlainRelativePath: Bool {

@@ -21,16 +21,17 @@ package struct ResourceLimits: Hashable, Sendable {
 
     /// The combined limits of programs that share one cgroup. A resource is unlimited if any of them has no limit for it.
     package init(together limits: [ResourceLimits]) {
-        func combinedLimit(_ amount: (ResourceLimits) -> UInt64) -> UInt64 {
+        func sumUnlessAnyIsUnlimited(_ amount: (ResourceLimits) -> UInt64) -> UInt64 {
             limits.contains { amount($0) == 0 } ? 0 : limits.reduce(0) { $0 + amount($1) }
         }
         (memory, processors, processes) = (
-            combinedLimit(\.memory), combinedLimit(\.processors), combinedLimit(\.processes)
+            sumUnlessAnyIsUnlimited(\.memory), sumUnlessAnyIsUnlimited(\.processors),
+            sumUnlessAnyIsUnlimited(\.processes)
         )
     }
 
     /// Overrides these limits with those that `others` sets.
-    mutating func override(by others: ResourceLimits) {
+    mutating func overrideWithLimitsSet(in others: ResourceLimits) {
         if others.memory > 0 { memory = others.memory }
         if others.processors > 0 { processors = others.processors }
         if others.processes > 0 { processes = others.processes }

@@ -14,7 +14,7 @@ package struct Schedule: Hashable, Sendable {
     }
 
     /// How a scheduled start is handled while the previous run is still active.
-    package enum OverlapPolicy: String, Sendable, CaseIterable {
+    package enum RunOverlapPolicy: String, Sendable, CaseIterable {
         /// The start is skipped.
         case forbid
         /// Another run starts alongside the current one.
@@ -28,7 +28,7 @@ package struct Schedule: Hashable, Sendable {
     package private(set) var times: Recurrence?
     /// The time zone, such as `Europe/Berlin`; nil for the host's own.
     package var zone: String?
-    package var overlap = OverlapPolicy.forbid
+    package var overlap = RunOverlapPolicy.forbid
     /// How late a missed start may still be performed; nil for no limit.
     package var lateness: MonotonicTime.Duration?
 
@@ -133,7 +133,7 @@ extension Schedule {
             if words.count == 2 { try parseRecurrence(words[1]) }
         case "zone", "timezone": zone = try ConfigurationGrammar.validateTimeZoneName(parts[1])
         case "overlap" where key == "schedule":
-            guard let overlap = OverlapPolicy(rawValue: parts[1].lowercased()) else {
+            guard let overlap = RunOverlapPolicy(rawValue: parts[1].lowercased()) else {
                 throw ConfigurationError(
                     "unknown overlap value \(parts[1])", fix: "use forbid, allow or replace")
             }

@@ -4,7 +4,7 @@ import Primitives
 
 package struct VolumeDataSettings: Hashable, Sendable {
     /// The mounts that aren't treated as the workload's data, each identified by its target or its source.
-    package struct ExcludedMounts: Hashable, Sendable {
+    package struct NonDataMountLists: Hashable, Sendable {
         package var scratch: [String] = []
         package var shared: [String] = []
         package var local: [String] = []
@@ -12,7 +12,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
         package init() {}
 
         /// Each entry, with the role that it gives its mount.
-        package var entries: [(text: String, role: Mount.Role)] {
+        package var entries: [(text: String, role: Mount.StorageRole)] {
             scratch.map { ($0, .scratch) } + shared.map { ($0, .shared) } + local.map { ($0, .local) }
         }
 
@@ -36,11 +36,11 @@ package struct VolumeDataSettings: Hashable, Sendable {
     package var takesOver = false
     /// Identifies the lease for automatic failover. Present since the first deployment order that enabled `takesOver`. Set by
     /// `mesh`, never by a config file.
-    package var leaseOrigin: TakeoverLeaseIdentity?
+    package var leaseOrigin: TakeoverLeaseID?
     /// The machine id of the data's home host; 0 if unknown. A different machine that reuses the home host's name isn't allowed
     /// to create a new volume.
     package var homeMachine: UInt64 = 0
-    package var exceptions = ExcludedMounts()
+    package var exceptions = NonDataMountLists()
     /// The maximum time for which the program is paused for a snapshot, in seconds.
     package var pauseSeconds: UInt64 = 1
     /// Whether the service has its own home host and snapshots, separate from the rest of its project.
@@ -53,7 +53,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
     package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
 
     /// The identity of the service's takeover lease; nil if it runs without a lease.
-    package var lease: TakeoverLeaseIdentity? { takesOver ? leaseOrigin : nil }
+    package var lease: TakeoverLeaseID? { takesOver ? leaseOrigin : nil }
 
     package init() {}
 
@@ -80,7 +80,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
         let grouping: [CBOR] = group.isEmpty && !isIndependent ? [] : [.text(group), .bool(isIndependent)]
         let pause: [CBOR] = pauseSeconds == 1 && grouping.isEmpty ? [] : [.unsigned(pauseSeconds)]
         let more: [CBOR] =
-            homeMachine == 0 && exceptions == ExcludedMounts() && pause.isEmpty
+            homeMachine == 0 && exceptions == NonDataMountLists() && pause.isEmpty
             ? []
             : [
                 .unsigned(homeMachine), .texts(exceptions.scratch), .texts(exceptions.shared),
@@ -100,7 +100,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
         backup = fields[2].flatMap(BackupSettings.init)
         guard let origin = fields[4] else { return }
         takesOver = fields.isTrue(3)
-        leaseOrigin = try? TakeoverLeaseIdentity(origin)
+        leaseOrigin = try? TakeoverLeaseID(origin)
         guard fields.has(8) else { return }
         homeMachine = try fields.unsigned(5)
         exceptions.scratch = try fields.texts(6)
@@ -113,7 +113,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
 }
 
 /// Identifies a takeover lease, and distinguishes it from the leases of earlier workloads of the same name.
-package struct TakeoverLeaseIdentity: Hashable, Sendable {
+package struct TakeoverLeaseID: Hashable, Sendable {
     /// The data's home host when the lease was created, which is the lease's first voter.
     package let host: String
     /// The time at which the lease was created, in milliseconds since 1970.

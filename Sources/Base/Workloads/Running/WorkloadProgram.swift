@@ -45,7 +45,7 @@ package struct WorkloadProgram: Hashable, Sendable {
 
 extension WorkloadConfiguration {
     /// Returns the configuration with `program` as its only program, and that program's image as the workload's.
-    package func withOnlyProgram(_ program: WorkloadProgram) -> WorkloadConfiguration {
+    package func singleProgramConfiguration(for program: WorkloadProgram) -> WorkloadConfiguration {
         var own = self
         own.image = program.image
         own.image.environment = image.environment + program.environment

@@ -41,7 +41,7 @@ extension WorkloadSpec {
     }
 
     /// Pins the images' digests, so that each host runs exactly these images rather than others with the same names.
-    package mutating func pinImageDigests() {
+    package mutating func pinImagesToRecordedDigests() {
         let images = images
         if !images.isEmpty {
             environment = environmentWithoutDigests + ["\(MeshPaths.orderedImageName)=\(images.text)"]
@@ -49,8 +49,8 @@ extension WorkloadSpec {
     }
 
     /// The names of the config's images; empty for specs that have only the config's text, without its compiled form.
-    package var imageNames: [ImageName] {
-        (decodedConfiguration?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
+    package var imageNames: [ContainerImageName] {
+        (decodedConfiguration?.images ?? []).compactMap { try? ContainerImageName(parsing: $0.name) }
     }
 }
 

@@ -13,7 +13,7 @@ extension WorkloadSpec {
 
     /// Returns the part of the spec that every host may read. Only the fields listed here are included, so a new field stays
     /// encrypted unless it is added.
-    package func publicOutline(version: UInt64) -> WorkloadSpec {
+    package func unencryptedOutline(version: UInt64) -> WorkloadSpec {
         var open = WorkloadSpec(
             workload: workload, configuration: WorkloadSpec.outlineText, source: source, directory: "/")
         open.needs = needs
@@ -36,7 +36,7 @@ extension WorkloadSpec {
         )
         open.placement.claims = placement.claims
         open.placement.data.backup = nil
-        open.placement.data.exceptions = VolumeDataSettings.ExcludedMounts()
+        open.placement.data.exceptions = VolumeDataSettings.NonDataMountLists()
         // Include the backup destination. The host that stores the backups may not be allowed to run the workload, and then sees
         // only the outline.
         if let backup = placement.data.backup, backup.host != nil {
@@ -58,7 +58,7 @@ extension WorkloadSpec {
     }
 
     /// Appends a salt line to the config's text. `salt` must be at least 16 random bytes.
-    package mutating func addSalt(_ salt: [UInt8]) {
+    package mutating func appendSaltToConfiguration(_ salt: [UInt8]) {
         configuration += WorkloadSpec.saltPrefix + Array("\(salt.hex)\n".utf8)
     }
 }

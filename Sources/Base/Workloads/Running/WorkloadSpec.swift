@@ -32,7 +32,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var keepsLog = false
     @Boxed package var health: HealthCheck?
     /// The networks of a compose service. Only `mesh apply` reads them, and they aren't part of the spec's version.
-    package var networks: [NetworkMembership] = []
+    package var networks: [ComposeNetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [StartDependency] = []
     /// The schedule on which the workload is started. Without one, it runs continuously.
@@ -83,7 +83,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The settings for running as a job. `job`, `appliedSource`, `imageOrigins` and `hasInit` aren't part of the spec's version.
     package var job = JobSettings()
     /// The archive of the files that were applied; nil in specs of earlier releases.
-    package var appliedSource: AppliedFilesArchive?
+    package var appliedSource: AppliedConfigArchiveReference?
     /// The architecture and registry details of each image, keyed by the image's full name. An image that was pulled by an
     /// earlier release has no entry.
     package var imageOrigins: [String: MultiPlatformImageInfo] = [:]
@@ -92,7 +92,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var hasInit: Bool?
     /// Whether instances share the workload's address or have their own. Nil for a plain config, and for a service that an
     /// earlier release created. Not part of the spec's version.
-    package var addressing: InstanceAddressing?
+    package var addressing: InstanceAddressingMode?
     /// The compose project that the service belongs to; nil for other workloads, and in specs of earlier releases. Not part of
     /// the spec's version.
     @Boxed package var composeOrigin: ComposeOrigin?
@@ -154,7 +154,7 @@ extension WorkloadSpec {
     }
 
     package func encoded() -> [UInt8] {
-        var fields = VersionedFields()
+        var fields = VersionedCBORFields()
         fields.known[Key.namespace] = .text(workload.namespace)
         fields.known[Key.name] = .text(workload.name)
         fields.known[Key.configuration] = .bytes(configuration)
@@ -206,8 +206,8 @@ extension WorkloadSpec {
         return fields.encoded()
     }
 
-    package init(canonical bytes: [UInt8]) throws(VersionedFields.DecodingFailure) {
-        let fields = try VersionedFields(
+    package init(canonical bytes: [UInt8]) throws(VersionedCBORFields.DecodingFailure) {
+        let fields = try VersionedCBORFields(
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
                 Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
@@ -237,7 +237,7 @@ extension WorkloadSpec {
             hasPrivateAddresses = fields.isTrue(Key.hasPrivateAddresses)
             if let item = fields[Key.health] { health = try HealthCheck(item) }
             needs = try fields.optionalArray(Key.needs, "needs").map(StartDependency.init)
-            networks = try fields.optionalArray(Key.networks, "networks").map(NetworkMembership.init)
+            networks = try fields.optionalArray(Key.networks, "networks").map(ComposeNetworkMembership.init)
             if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }
             if let item = fields[Key.readiness] { readiness = try ReadinessSource(item) }
@@ -245,8 +245,12 @@ extension WorkloadSpec {
             if fields.has(Key.volumes) { volumes = try fields.texts(Key.volumes, "volumes") }
             mounts = try fields.optionalArray(Key.mounts, "mounts").map(Mount.init)
             if let item = fields[Key.job] { job = try JobSettings(item) }
-            if let item = fields[Key.appliedSource] { appliedSource = try AppliedFilesArchive(item) }
-            imageOrigins = fields.parsableMapEntries(Key.imageOrigins) { try? MultiPlatformImageInfo($0) }
+            if let item = fields[Key.appliedSource] {
+                appliedSource = try AppliedConfigArchiveReference(item)
+            }
+            imageOrigins = fields.mapEntriesSkippingInvalid(Key.imageOrigins) {
+                try? MultiPlatformImageInfo($0)
+            }
             if fields.has(Key.hasInit) { hasInit = fields.isTrue(Key.hasInit) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
@@ -259,7 +263,7 @@ extension WorkloadSpec {
             where index < published.count {
                 published[Int(index)].isOnOwnHost = true
             }
-            if let item = fields[Key.addressing] { addressing = try InstanceAddressing(item) }
+            if let item = fields[Key.addressing] { addressing = try InstanceAddressingMode(item) }
             if let item = fields[Key.composeOrigin] { composeOrigin = try ComposeOrigin(item) }
             fileOrigins = try fields.optionalArray(Key.fileOrigins, "file origins").map(
                 EmbeddedFileSource.init)

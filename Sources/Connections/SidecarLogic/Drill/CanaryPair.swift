@@ -52,7 +52,7 @@ package struct CanaryPair: Sendable {
                 .leaf, .workload(name), signingKey, serial: UInt64(first), at: now)
             leaf.instance = instance
             leaf.staticKey = staticKey.publicKey
-            leaf.topics = [TopicName.service(name)]
+            leaf.topics = [TopicName.serviceTopic(for: name)]
             return Canary(
                 instance: instance,
                 credential: Credential(

@@ -45,7 +45,7 @@ package struct MeshStatus {
 
     /// The signed policy in force.
     package struct Policy {
-        package var head: PolicyHead
+        package var head: PolicyEpochAndHash
         /// The policy's mode, or nil before the first policy has arrived.
         package var mode: PolicyDocument.Mode?
         package var ruleCount: Int

@@ -85,9 +85,11 @@ extension SidecarCore {
             return []
         }
         return
-            (configuration.isServer && !isWithheld ? [TopicName.service(configuration.workload)] : [])
-            + (isReplica ? [TopicName.state(configuration.workload)] : [])
-            + (announcesChannels ? [TopicName.channels(configuration.workload.namespace)] : [])
+            (configuration.isServer && !isWithheld
+            ? [TopicName.serviceTopic(for: configuration.workload)] : [])
+            + (isReplica ? [TopicName.stateTopic(for: configuration.workload)] : [])
+            + (announcesChannels
+                ? [TopicName.channelsTopic(forNamespace: configuration.workload.namespace)] : [])
     }
 
     private mutating func signedAnnouncement(onTopic topic: String, signedBy credential: Credential)
@@ -102,10 +104,12 @@ extension SidecarCore {
             endpoints: Array(endpoints.all.prefix(Limits.announcementEndpointsMaximum)),
             versions: Limits.wireVersions)
         announcement.set(relays: endpoints.relays)
-        if topic == TopicName.channels(configuration.workload.namespace) {
+        if topic == TopicName.channelsTopic(forNamespace: configuration.workload.namespace) {
             announcement.setSubscriptionDigests(for: configuration.subscribes, key: credential.discoveryKey)
         }
-        if topic == TopicName.service(configuration.workload) { announcement.set(tag: statement?.tag) }
+        if topic == TopicName.serviceTopic(for: configuration.workload) {
+            announcement.set(tag: statement?.tag)
+        }
         announcement.set(zone: endpoints.zone)
         // If the announcement is too large, drop the zone first. Then, if it has an instance tag, drop endpoints from the end.
         while true {

@@ -49,7 +49,8 @@ extension SidecarCore {
         guard !configuration.subscribes.isEmpty, let certificate = credential?.certificate else {
             return false
         }
-        return certificate.topics.contains(TopicName.channels(configuration.workload.namespace))
+        return certificate.topics.contains(
+            TopicName.channelsTopic(forNamespace: configuration.workload.namespace))
     }
 
     /// Updates topics and subscribers after a change of the configuration or of this sidecar's certificate.
@@ -58,7 +59,9 @@ extension SidecarCore {
         var wanted: [TopicID: String] = [:]
         for rule in configuration.publishes {
             guard let namespace = rule.peerNamespace(ownWorkload: configuration.workload) else { continue }
-            wanted[TopicID(name: TopicName.channels(namespace), key: credential.discoveryKey)] = namespace
+            wanted[
+                TopicID(name: TopicName.channelsTopic(forNamespace: namespace), key: credential.discoveryKey)] =
+                namespace
         }
         let known = channels.topics
         channels.topics = wanted

@@ -31,7 +31,7 @@ extension SidecarCore {
     /// workload served no ports when the certificate was issued.
     private var certificateLacksServiceTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
-        return !credential.certificate.topics.contains(TopicName.service(configuration.workload))
+        return !credential.certificate.topics.contains(TopicName.serviceTopic(for: configuration.workload))
     }
 
     private mutating func removeUnconfiguredCallees() {

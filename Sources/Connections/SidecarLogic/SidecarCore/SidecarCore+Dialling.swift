@@ -16,7 +16,7 @@ extension SidecarCore {
 
     mutating func subscribeToCallee(_ name: WorkloadName) {
         guard let callee = callees[name], callee.isWanted, callee.topic == nil, let credential else { return }
-        let topic = TopicID(name: TopicName.service(name), key: credential.discoveryKey)
+        let topic = TopicID(name: TopicName.serviceTopic(for: name), key: credential.discoveryKey)
         callees[name]?.topic = topic
         if isNodeConnected { effects.append(.subscribe(topic)) }
     }

@@ -18,7 +18,7 @@ extension SidecarCore {
         case renewCredential
         case persistAddresses([UInt8])
         /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
-        case readPolicy([UInt8], as: PolicyHead)
+        case readPolicy([UInt8], as: PolicyEpochAndHash)
         /// Store this signed policy, to be passed back as `Input.policy` at the next start. If different policies have the same
         /// epoch (version number), all of them are kept.
         case persistPolicy([UInt8])
@@ -71,7 +71,7 @@ extension SidecarCore {
         /// Reply with `portsSeen` once the results of all earlier `findPorts` and `probe` effects have been reported.
         case sayWhenSeen(LinkID)
         /// Let a connection attempt that was paused by `dialHeld` proceed. The attempt is refused unless a listener now exists for it.
-        case releaseDial(HeldDialID)
+        case releaseDial(HeldConnectionAttemptID)
         /// Another replica has become reachable or unreachable. Emitted only after `Input.stateBegan`.
         case replicaUp(InstanceID)
         case replicaDown(InstanceID)

@@ -150,7 +150,8 @@ extension SidecarCore {
         startAcceptTimer(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
-            IPAddress(v4: VirtualAddressTable.loopbackSourceAddress(of: address)), open.sourcePort)
+            IPAddress(v4: VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address)),
+            open.sourcePort)
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
@@ -332,8 +333,8 @@ extension SidecarCore {
         }
     }
 
-    private func ingressPath(of flow: Flow) -> IngressRoute {
-        IngressRoute(of: configuration, to: flow.workload, by: flow.publication)
+    private func ingressPath(of flow: Flow) -> ConnectionEntryPoint {
+        ConnectionEntryPoint(of: configuration, to: flow.workload, by: flow.publication)
     }
 
     private func portRelayDenial(_ flow: Flow, on link: LinkID) -> Decision? {

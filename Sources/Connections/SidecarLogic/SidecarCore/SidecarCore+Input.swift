@@ -17,7 +17,7 @@ extension SidecarCore {
         /// A signed policy beacon has been received.
         case beacon([UInt8])
         /// The result of `Effect.readPolicy`: the parsed policy, or an error.
-        indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyHead)
+        indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyEpochAndHash)
         /// A policy message from the node. Peers send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
         /// The endpoints on which the sidecar accepts peers, to be announced.
@@ -53,7 +53,7 @@ extension SidecarCore {
         /// The workload has sent an ICMP echo request to this address.
         case pinged(IPAddress)
         /// A connection attempt or datagram found no listener. The I/O layer holds it back until the core emits `releaseDial`.
-        case dialHeld(HeldDialID, RefusedConnection)
+        case dialHeld(HeldConnectionAttemptID, RefusedConnection)
         /// A session's peer has reauthenticated with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
         /// The link was closed or a dial failed. `detail` is text for the log.

@@ -1,6 +1,6 @@
 // The addresses and DNS names of a workload's individual instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
 //
-// Each instance sends its identifying tag (`InstanceAddressTag`) in its announcements and at the start of each session. The
+// Each instance sends its identifying tag (`InstanceAddressHashInput`) in its announcements and at the start of each session. The
 // instance's address is a hash of that tag. If the hash collides, no other address is tried: the instance appears at its
 // workload's shared address, and is omitted from lists of instances.
 
@@ -25,7 +25,8 @@ extension SidecarCore {
     /// Assigns a virtual IP to another instance, and returns that address. Returns nil if `tag` is nil, or if the address is
     /// taken. The instance that this one replaced has the same tag as this one, so the result for that instance is nil too.
     @discardableResult
-    mutating func assignPeerInstanceAddress(tag: InstanceAddressTag?, workload name: WorkloadName) -> UInt32?
+    mutating func assignPeerInstanceAddress(tag: InstanceAddressHashInput?, workload name: WorkloadName)
+        -> UInt32?
     {
         guard let tag, let address = addresses?.assignAddress(to: name, instance: tag),
             address != ownInstanceAddress
@@ -38,17 +39,17 @@ extension SidecarCore {
 
     /// Stores the addressing information of the peer's instance. The peer sends this once per session, before any flows and
     /// access decisions.
-    mutating func handleInstanceAddressInfo(_ statement: InstanceAddressInfo, on id: LinkID) {
+    mutating func handleInstanceAddressInfo(_ statement: InstanceAddressAndDNSInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
         assignPeerInstanceAddress(tag: statement.tag, workload: name)
     }
 
     /// Returns the tags of the callee's instances that accept flows or are expected to.
-    private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressTag] {
+    private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressHashInput] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: AnnouncedInstance] = callee.providers
-        var tags: Set<InstanceAddressTag> = []
+        var tags: Set<InstanceAddressHashInput> = []
         for id in callee.sessions {
             guard let link = links[id], let tag = link.route.statement?.tag else { continue }
             if let instance = link.session?.certificate.instance { providers[instance] = nil }
@@ -64,7 +65,7 @@ extension SidecarCore {
         return tags.sorted()
     }
 
-    private mutating func activateInstanceAddress(of tag: InstanceAddressTag, of name: WorkloadName)
+    private mutating func activateInstanceAddress(of tag: InstanceAddressHashInput, of name: WorkloadName)
         -> UInt32?
     {
         guard let address = assignPeerInstanceAddress(tag: tag, workload: name) else { return nil }
@@ -120,7 +121,7 @@ extension SidecarCore {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
         return callees[name]?.sessions.contains {
-            links[$0]?.route.statement?.isInstanceListName(asked) == true
+            links[$0]?.route.statement?.resolvesToInstanceList(dnsName: asked) == true
         }
             ?? false
     }
@@ -129,14 +130,14 @@ extension SidecarCore {
     /// has the label 1.
     mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
-        let live: InstanceAddressTag? = liveInstanceTags(of: name).first { $0.label == label }
+        let live: InstanceAddressHashInput? = liveInstanceTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
             guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
             // If the workload's inbound connections appeared to come from a loopback address, return the instance's loopback
             // address. Programs often follow a reverse DNS lookup with a forward lookup, and compare the two addresses.
             let isLocal: Bool =
                 callees[name] == nil && callers[name].map(VirtualAddressTable.isLoopbackSourceAddress) == true
-            return isLocal ? VirtualAddressTable.loopbackSourceAddress(of: address) : address
+            return isLocal ? VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address) : address
         }
         guard label == "1", let callee = callees[name],
             max(callee.providers.count, callee.sessions.count) > 0,
@@ -149,7 +150,7 @@ extension SidecarCore {
 
     /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress,
     /// or if too many attempts are paused.
-    mutating func holdDialForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
+    mutating func holdDialForInstance(_ id: HeldConnectionAttemptID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
             // The address is unknown, but may belong to an instance of a callee that hasn't been looked up yet. So start
@@ -183,7 +184,7 @@ extension SidecarCore {
         }
     }
 
-    mutating func releaseInstanceDial(_ id: HeldDialID) {
+    mutating func releaseInstanceDial(_ id: HeldConnectionAttemptID) {
         guard instanceDials.removeValue(forKey: id) != nil else { return }
         timers.remove(.instanceDial(id))
         effects.append(.releaseDial(id))

@@ -248,7 +248,7 @@ extension SidecarCore {
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
 
-    private mutating func handlePeerPolicyHead(_ head: PolicyHead, on id: LinkID) {
+    private mutating func handlePeerPolicyHead(_ head: PolicyEpochAndHash, on id: LinkID) {
         links[id]?.peer?.head = head
         links[id]?.peer?.statedAt = now.monotonic
         renewLeaseIfPoliciesMatch(on: head, statedAt: now.monotonic, on: id)

@@ -50,13 +50,13 @@ extension SidecarCore {
         else {
             return .nameError
         }
-        let tag: InstanceAddressTag? = addresses?.instanceTag(at: asked)
+        let tag: InstanceAddressHashInput? = addresses?.instanceTag(at: asked)
         // Remember whether the query was for the caller's mesh address or for that address's loopback form, so that a forward
         // lookup returns the same form. Programs often follow a reverse lookup with a forward lookup, and compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
                 tag != nil && VirtualAddressTable.isLoopbackSourceAddress(asked)
-                ? VirtualAddressTable.loopbackSourceAddress(of: own) : own
+                ? VirtualAddressTable.sourceAddressForLoopbackDelivery(from: own) : own
         }
         return .pointer(
             MeshDNSNames.dnsName(
@@ -245,7 +245,7 @@ extension SidecarCore {
     ) {
         guard open != wanted else { return }
         var all: [IPAddress] = [IPAddress(v4: address)]
-        if let alias = ranges.alias { all.append(IPAddress(v4: alias.addressWithSameOffset(as: address))) }
+        if let alias = ranges.alias { all.append(IPAddress(v4: alias.translateIntoThisRange(address))) }
         if let twin = ipv6Equivalent(of: all[0]) { all.append(twin) }
         for address in all {
             for port in open.subtracting(wanted).sorted() { effects.append(.unlisten(address, port)) }

@@ -30,10 +30,10 @@ extension SidecarCore {
     }
 
     /// The heads (version identifiers) of the policies in force, as reported to peers.
-    var policyHeads: [PolicyHead] { authorizer.policyHeads }
+    var policyHeads: [PolicyEpochAndHash] { authorizer.policyHeads }
 
     /// The policy head (version identifier) that is written into flow records and verdicts.
-    var policyHead: PolicyHead? { authorizer.policyHeads.first }
+    var policyHead: PolicyEpochAndHash? { authorizer.policyHeads.first }
 
     // MARK: Inputs
 
@@ -57,7 +57,8 @@ extension SidecarCore {
     }
 
     /// Handles the result of parsing a large policy on a background thread. `head` is that policy's version identifier.
-    mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyHead) {
+    mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyEpochAndHash)
+    {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
         applyPolicyExchangeEvents(
@@ -84,7 +85,7 @@ extension SidecarCore {
     }
 
     /// Handles a policy head reported by `peer`.
-    mutating func handlePolicyHead(_ head: PolicyHead, by peer: PolicySource) {
+    mutating func handlePolicyHead(_ head: PolicyEpochAndHash, by peer: PolicySource) {
         applyPolicyExchangeEvents(exchange?.handlePeerPolicyHead(head, from: peer, at: now.monotonic) ?? [])
     }
 
@@ -139,8 +140,9 @@ extension SidecarCore {
         sendAllVerdicts()
     }
 
-    private mutating func updateOwnCertificateState(_ credential: Credential, minimumPolicy floor: PolicyHead)
-    {
+    private mutating func updateOwnCertificateState(
+        _ credential: Credential, minimumPolicy floor: PolicyEpochAndHash
+    ) {
         guard let subject = PolicySubject(credential.certificate, issuer: credential.chain.first) else {
             return
         }
@@ -281,7 +283,9 @@ extension SidecarCore {
 
     /// Renews the session's lease if the peer reports the same policy version (head) as this sidecar. Flows continue with
     /// differing policies only until the lease expires.
-    mutating func renewLeaseIfPoliciesMatch(on head: PolicyHead, statedAt: MonotonicTime, on id: LinkID) {
+    mutating func renewLeaseIfPoliciesMatch(
+        on head: PolicyEpochAndHash, statedAt: MonotonicTime, on id: LinkID
+    ) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
         let end = max(peer.leaseEnd, statedAt + Limits.lease)

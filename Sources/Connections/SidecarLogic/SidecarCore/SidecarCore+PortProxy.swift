@@ -15,7 +15,7 @@ extension SidecarCore {
                     decision: isBlockedByRecordQueue
                         ? .deny("cannot write flow records", .unrecorded)
                         : authorizer.mayAdmitOutsideClients(publication, index, at: now),
-                    way: configuration.forwardingTarget(of: publication))
+                    way: configuration.targetWorkloadAndPort(ofPublishedPort: publication))
             }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Equivalent))
         guard rules != portProxyRules else { return }
         portProxyRules = rules

@@ -21,7 +21,7 @@ extension SidecarCore {
     /// The connection attempts and datagrams to one callee that are paused until a port query finishes.
     struct PausedConnectionAttempts {
         struct PausedAttempt {
-            var id: HeldDialID
+            var id: HeldConnectionAttemptID
             var address: UInt32
             var port: ServicePort
         }
@@ -35,7 +35,7 @@ extension SidecarCore {
         var question: UInt64 = 0
     }
 
-    mutating func handlePausedConnectionAttempt(_ id: HeldDialID, _ dial: RefusedConnection) {
+    mutating func handlePausedConnectionAttempt(_ id: HeldConnectionAttemptID, _ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
         guard !isStopping, let address = addresses?.ipv4Address(for: dial.destination.address) else {
             return effects.append(.releaseDial(id))
@@ -112,7 +112,7 @@ extension SidecarCore {
     /// Resumes the current query's paused connection attempts whose destination port now has a listener.
     private mutating func releaseDialsWithListener(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let heard: [HeldDialID] = callee.held.asked.filter {
+        let heard: [HeldConnectionAttemptID] = callee.held.asked.filter {
             hasListener($0.port, of: callee, at: $0.address)
         }
         .map(\.id)

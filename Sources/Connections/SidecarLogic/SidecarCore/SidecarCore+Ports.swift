@@ -16,7 +16,7 @@ extension WorkloadConfiguration {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
-        let named = listedServedPorts + listeners.map(\.port).filter(isInServedRange)
+        let named = listedServedPorts + listeners.map(\.port).filter(isInServedPortRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
         // Ports on 127.0.0.1 aren't served if the program also listens on an external address. They are never served for a
         // program from an image, because such programs are written for containers.
@@ -83,7 +83,7 @@ extension SidecarCore {
     /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
     /// open long enough, or when a caller sends a port query because its datagram found no listener.
     private mutating func excludingClientSockets(_ listeners: [ProgramListener]) -> [ProgramListener] {
-        let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInServedRange($0.port) }
+        let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInServedPortRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
         { $1 }
         let isAsked = !isAwaitingPorts && links.values.contains { ($0.question?.number ?? 0) > 0 }

@@ -42,7 +42,7 @@ extension SidecarCore {
     mutating func subscribeToReplicas() {
         guard isReplica, replicaTopic == nil, let credential else { return }
         let topic = TopicID(
-            name: TopicName.state(configuration.workload), key: credential.discoveryKey)
+            name: TopicName.stateTopic(for: configuration.workload), key: credential.discoveryKey)
         replicaTopic = topic
         if isNodeConnected { effects.append(.subscribe(topic)) }
     }

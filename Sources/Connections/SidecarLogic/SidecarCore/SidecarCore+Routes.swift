@@ -28,7 +28,7 @@ extension SidecarCore {
     struct SessionRoutingInfo {
         var version: VersionPrefix?
         /// The peer's description of its instance, or nil if the instance has no address of its own.
-        var statement: InstanceAddressInfo?
+        var statement: InstanceAddressAndDNSInfo?
         /// The zone announced when the session was established.
         var zone: Zone?
         /// The sequence number that this sidecar has assigned to the calling peer. The number is sent with each load report.

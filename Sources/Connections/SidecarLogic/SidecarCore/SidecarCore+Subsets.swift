@@ -18,7 +18,7 @@ import Workloads
 extension SidecarCore {
     enum InstanceSubset: Hashable, Comparable {
         case version(VersionPrefix)
-        case instance(InstanceAddressTag)
+        case instance(InstanceAddressHashInput)
         case ownHost
 
         var isVersion: Bool { if case .version = self { true } else { false } }
@@ -46,7 +46,7 @@ extension SidecarCore {
     func subsetContains(_ subset: InstanceSubset?, _ id: LinkID) -> Bool {
         switch subset {
         case nil: true
-        case .version(let version)?: links[id]?.route.version.map(version.covers) ?? false
+        case .version(let version)?: links[id]?.route.version.map(version.isPrefix) ?? false
         case .instance(let tag)?: links[id]?.route.statement?.tag == tag
         case .ownHost?: locality(of: id) == .host
         }
@@ -55,7 +55,7 @@ extension SidecarCore {
     private func subsetContains(_ subset: InstanceSubset, _ provider: AnnouncedInstance) -> Bool {
         switch subset {
         case .version(let version):
-            version.covers(VersionPrefix(stated: provider.certificate.workloadVersion))
+            version.isPrefix(of: VersionPrefix(stated: provider.certificate.workloadVersion))
         case .instance(let tag): provider.announcement.tag == tag
         case .ownHost: provider.certificate.issuerKeyID == credential?.certificate.issuerKeyID
         }

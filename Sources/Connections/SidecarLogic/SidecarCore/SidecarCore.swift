@@ -36,13 +36,13 @@ package struct SidecarCore {
     /// The error of the last failed renewal, or nil if none has failed for the current certificate.
     package internal(set) var renewalProblem: String?
     /// The virtual address ranges. Set before the first certificate arrives.
-    package var ranges = LaunchAddressRanges()
+    package var ranges = InstanceAddressRanges()
     /// This instance's addressing information for its peers, if it has its own address. Set before the first certificate arrives.
-    package var statement: InstanceAddressInfo?
+    package var statement: InstanceAddressAndDNSInfo?
     var ownInstanceAddress: UInt32?
     /// The paused connection attempts that are waiting for a session with a target instance, each mapped to the target's virtual
     /// address.
-    var instanceDials: [HeldDialID: UInt32] = [:]
+    var instanceDials: [HeldConnectionAttemptID: UInt32] = [:]
     var addresses: VirtualAddressTable?
     /// The virtual address table that the previous sidecar process saved. The core adopts the table once it knows the trust domain.
     let restoredAddresses: VirtualAddressTable?
@@ -170,7 +170,7 @@ package struct SidecarCore {
         case livenessProbe(LinkID)
         case replicaProbe(LinkID)
         indirect case successor(WorkloadName, InstanceSubset?)
-        case instanceDial(HeldDialID)
+        case instanceDial(HeldConnectionAttemptID)
 
         /// A fast hash for the three timers that every flow sets and removes; see `SequentialIdentifier`.
         func _rawHashValue(seed: Int) -> Int {
@@ -216,7 +216,7 @@ package struct SidecarCore {
     /// Returns the local address and port to which an inbound flow is delivered. Like the other methods called for each flow,
     /// this one is `mutating` because a non-mutating call would copy the whole `SidecarCore`.
     package mutating func localDestination(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
-        (ownAddress, authorizer.configuration.programPort(of: port).port)
+        (ownAddress, authorizer.configuration.programListeningPort(forDialled: port).port)
     }
 
     /// The time at which the I/O layer must pass the input `.deadline` to the core, unless another input arrives first.

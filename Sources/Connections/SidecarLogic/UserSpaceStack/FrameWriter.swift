@@ -15,7 +15,7 @@ package struct FrameWriter: Sendable {
 
     package init(
         workload: HardwareAddress, range: VirtualAddressRange = .original,
-        transmissionUnit: Int = EmulatedNetwork.transmissionUnit
+        transmissionUnit: Int = UserSpaceStackNetwork.transmissionUnit
     ) {
         self.workload = workload
         gateway = range.gatewayMACAddress

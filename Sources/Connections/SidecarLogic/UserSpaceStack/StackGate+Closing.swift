@@ -238,7 +238,7 @@ extension StackGate {
             closing.withheldEnd.map { $0 == expected }
             ?? (queues.unread == 0 && numbers.stackNext == numbers.workloadExpects
                 && (numbers.hasSlirpSentFIN
-                    || Int(numbers.workloadWindow) >= EmulatedNetwork.transmissionUnit))
+                    || Int(numbers.workloadWindow) >= UserSpaceStackNetwork.transmissionUnit))
         guard isDelivered || isLate else { return }
         let hasEnd: Bool =
             meshRange.contains(flow.destination.address)

@@ -46,7 +46,7 @@ extension Socket {
     /// Connects to a Unix socket, blocking while the listener's backlog is full. Returns a non-blocking socket, or nil with
     /// `errno` set.
     package static func connectWaitingForBacklog(to path: String) -> Int32? {
-        guard let socket = connected(to: path, isBlocking: true) else { return nil }
+        guard let socket = makeConnected(to: path, isBlocking: true) else { return nil }
         guard fcntl(socket, F_SETFL, O_NONBLOCK) == 0 else {
             close(socket)
             return nil

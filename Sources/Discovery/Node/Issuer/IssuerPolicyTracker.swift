@@ -27,7 +27,7 @@ struct IssuerPolicyTracker {
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Returns the policy head for a certificate issued now. A policy file that can't be read or verified is logged and ignored.
-    mutating func currentPolicyHead(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyHead {
+    mutating func currentPolicyHead(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyEpochAndHash {
         let id = domain.bundle.id
         if !hasRead { try loadSavedPolicyHead() }
         if saved?.domain != id {

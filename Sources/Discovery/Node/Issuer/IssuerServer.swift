@@ -12,7 +12,7 @@ import Workloads
 
 final class IssuerServer: ServerConnectionDelegate {
     private struct RequestingProcess {
-        let process: IssuerPolicy.Process
+        let process: CertificateIssuancePolicy.RequesterProcess
         let processID: Int32
         let startTime: UInt64
     }
@@ -20,7 +20,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private let watch: ProcessExitWatcher
     private let eventLoop: any EventLoop
     private var source: IssuerDomainCache
-    private var policy: IssuerPolicy
+    private var policy: CertificateIssuancePolicy
     private var head: IssuerPolicyTracker
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
@@ -40,7 +40,7 @@ final class IssuerServer: ServerConnectionDelegate {
         file = ProcessRightsLog(path: source.paths.issuerRightsFile)
         head = IssuerPolicyTracker(paths: source.paths)
         hosts = HostRegistrar(paths: source.paths)
-        policy = IssuerPolicy(
+        policy = CertificateIssuancePolicy(
             ownUserID: geteuid(), isSystem: source.isSystem,
             leafLifetime: TestOverridableDurations.leafLifetime)
     }
@@ -102,7 +102,7 @@ final class IssuerServer: ServerConnectionDelegate {
             reloadPolicyHead()
             return connection.send(frame)
         }
-        if let grant = WorkloadNameGrant(canonical: frame) {
+        if let grant = RunAsWorkloadGrant(canonical: frame) {
             connection.send(handleGrant(grant, from: connection))
             return
         }
@@ -123,7 +123,8 @@ final class IssuerServer: ServerConnectionDelegate {
         connection.send(answer.encoded())
     }
 
-    private func answerCertificateRequest(_ frame: [UInt8], from connection: ServerConnection) -> IssuerAnswer
+    private func answerCertificateRequest(_ frame: [UInt8], from connection: ServerConnection)
+        -> IssuerResponse
     {
         let request: IssuerRequest
         do { request = try IssuerRequest(canonical: frame) } catch { return .refused("\(error)") }
@@ -135,12 +136,12 @@ final class IssuerServer: ServerConnectionDelegate {
         } catch { return .refused("\(error)") }
         if let refusal = head.revocationRefusalReason(for: request) { return .refused(refusal) }
         if source.isShared { policy.userNames = userNames.currentRules() }
-        let process: IssuerPolicy.Process
+        let process: CertificateIssuancePolicy.RequesterProcess
         do { process = try self.watchedPeerProcess(of: connection) } catch {
             return .refused("process \(connection.peer.processID) \(error)")
         }
         warnIfRenewalOverdue(of: domain.issuerCertificate, at: now)
-        func requestCertificate() -> IssuerAnswer {
+        func requestCertificate() -> IssuerResponse {
             policy.issueOrRefuseCertificate(
                 request, from: process, userID: connection.peer.userID, domain: domain, at: now.wall,
                 serial: .random(in: 1...UInt64.max))
@@ -160,17 +161,19 @@ final class IssuerServer: ServerConnectionDelegate {
         } catch { NodeProgram.writeLogLine("\(error)") }
     }
 
-    private func handleGrant(_ grant: WorkloadNameGrant, from connection: ServerConnection) -> [UInt8] {
-        let process: IssuerPolicy.Process
+    private func handleGrant(_ grant: RunAsWorkloadGrant, from connection: ServerConnection) -> [UInt8] {
+        let process: CertificateIssuancePolicy.RequesterProcess
         do { process = try self.watchedPeerProcess(of: connection) } catch {
-            return IssuerAnswer.refused("process \(connection.peer.processID) \(error)").encoded()
+            return IssuerResponse.refused("process \(connection.peer.processID) \(error)").encoded()
         }
-        if let reason = policy.recordGrantOrRefusal(grant, from: process, userID: connection.peer.userID) {
+        if let reason = policy.recordGrantOrReturnRefusal(
+            grant, from: process, userID: connection.peer.userID)
+        {
             NodeProgram.writeLogLine("grant refused: \(reason)")
-            return IssuerAnswer.refused(reason).encoded()
+            return IssuerResponse.refused(reason).encoded()
         }
         saveRights(process)
-        return WorkloadNameGrant.taken
+        return RunAsWorkloadGrant.taken
     }
 
     /// Logs a warning at most once an hour after 66 % of the issuer certificate's lifetime, because an operator must then get it
@@ -190,7 +193,7 @@ final class IssuerServer: ServerConnectionDelegate {
 
     /// Returns the process at the other end of `connection`, and starts watching for its exit if necessary.
     private func watchedPeerProcess(of connection: ServerConnection) throws(ProcessWatchError)
-        -> IssuerPolicy.Process
+        -> CertificateIssuancePolicy.RequesterProcess
     {
         let processID = connection.peer.processID
         // A PID uniquely identifies a watched process that hasn't exited. The exception is PID 0, which stands for any process
@@ -203,10 +206,10 @@ final class IssuerServer: ServerConnectionDelegate {
 
     private func startWatchingProcess(
         _ pidfd: Int32, _ processID: Int32
-    ) throws(ProcessWatchError) -> IssuerPolicy.Process {
+    ) throws(ProcessWatchError) -> CertificateIssuancePolicy.RequesterProcess {
         guard pidfd >= 0, let token = watch.watch(pidfd: pidfd) else { throw ProcessWatchError(errno) }
         lastProcess += 1
-        let process = IssuerPolicy.Process(number: lastProcess)
+        let process = CertificateIssuancePolicy.RequesterProcess(number: lastProcess)
         processes[token] = RequestingProcess(
             process: process, processID: processID,
             startTime: ProcessStartTime.clockTicksSinceBoot(of: processID) ?? 0)
@@ -217,21 +220,23 @@ final class IssuerServer: ServerConnectionDelegate {
     // MARK: Persistence across restarts
 
     /// Saves a process's names and grants, so that they survive a restart of the issuer.
-    private func saveRights(_ process: IssuerPolicy.Process) {
+    private func saveRights(_ process: CertificateIssuancePolicy.RequesterProcess) {
         guard let asker = processes.values.first(where: { $0.process == process }),
             let rights = rightsToSave(of: asker)
         else { return }
         file.appendNewRights(rights) { allRights }
     }
 
-    private func rightsToSave(of asker: RequestingProcess) -> SavedProcessRights? {
-        let (instances, grants) = policy.rights(of: asker.process)
+    private func rightsToSave(of asker: RequestingProcess) -> SavedProcessAuthorizations? {
+        let (instances, grants) = policy.instancesAndGrants(heldBy: asker.process)
         guard asker.startTime > 0, !instances.isEmpty || !grants.isEmpty else { return nil }
-        return SavedProcessRights(
+        return SavedProcessAuthorizations(
             processID: asker.processID, startTime: asker.startTime, instances: instances, grants: grants)
     }
 
-    private var allRights: [SavedProcessRights] { processes.values.compactMap { rightsToSave(of: $0) } }
+    private var allRights: [SavedProcessAuthorizations] {
+        processes.values.compactMap { rightsToSave(of: $0) }
+    }
 
     private func restoreSavedRights() {
         for rights in file.read() {
@@ -242,7 +247,7 @@ final class IssuerServer: ServerConnectionDelegate {
             else {
                 continue
             }
-            policy.restore(rights, to: process)
+            policy.restoreInstancesAndGrants(rights, to: process)
         }
         file.rewrite(allRights)
     }

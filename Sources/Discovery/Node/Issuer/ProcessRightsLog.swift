@@ -1,4 +1,4 @@
-// The on-disk log of the names and grants that processes hold. `SavedProcessRights` defines its format.
+// The on-disk log of the names and grants that processes hold. `SavedProcessAuthorizations` defines its format.
 
 import Glibc
 import Identity
@@ -11,7 +11,7 @@ struct ProcessRightsLog {
     private var descriptor: Int32 = -1
     private var byteCount = 0
     /// The rights that are already in the log, keyed by PID.
-    private var known: [Int32: SavedProcessRights] = [:]
+    private var known: [Int32: SavedProcessAuthorizations] = [:]
 
     /// The size in bytes at which the log is compacted by rewriting it.
     private static let compactionBytes = 1 << 20
@@ -22,12 +22,12 @@ struct ProcessRightsLog {
     var isUpToDate: Bool { descriptor >= 0 }
 
     /// Returns the rights that the previous issuer saved. If they can't be read, logs the error and returns none.
-    func read() -> [SavedProcessRights] {
+    func read() -> [SavedProcessAuthorizations] {
         do {
             guard
                 let bytes = try FileBytes.readPrivate(path, limit: Limits.issuerRightsBytesMaximum)
             else { return [] }
-            let (rights, isTorn) = try SavedProcessRights.replay(log: bytes)
+            let (rights, isTorn) = try SavedProcessAuthorizations.rebuild(fromLog: bytes)
             if isTorn { NodeProgram.writeLogLine("\(path): ignoring the truncated last line") }
             return rights
         } catch {
@@ -37,7 +37,7 @@ struct ProcessRightsLog {
     }
 
     /// Replaces the log with one that contains only `rights`.
-    mutating func rewrite(_ rights: [SavedProcessRights]) {
+    mutating func rewrite(_ rights: [SavedProcessAuthorizations]) {
         if descriptor >= 0 { close(descriptor) }
         descriptor = -1
         known = Dictionary(rights.map { ($0.processID, $0) }) { $1 }
@@ -54,7 +54,9 @@ struct ProcessRightsLog {
     /// Appends those of a process's rights that aren't in the log yet.
     ///
     /// - Parameter all: returns the current rights of all processes, in case the log must be rewritten.
-    mutating func appendNewRights(_ rights: SavedProcessRights, allRights all: () -> [SavedProcessRights]) {
+    mutating func appendNewRights(
+        _ rights: SavedProcessAuthorizations, allRights all: () -> [SavedProcessAuthorizations]
+    ) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []
         for instance in rights.instances where before?.instances.contains(instance) != true {
@@ -68,14 +70,16 @@ struct ProcessRightsLog {
         appendOrCompact(lines, allRights: all)
     }
 
-    mutating func recordExit(_ processID: Int32, startTime: UInt64, allRights all: () -> [SavedProcessRights])
-    {
+    mutating func recordExit(
+        _ processID: Int32, startTime: UInt64, allRights all: () -> [SavedProcessAuthorizations]
+    ) {
         guard let rights = known[processID], rights.startTime == startTime else { return }
         known[processID] = nil
         appendOrCompact(rights.logLine(for: .ended), allRights: all)
     }
 
-    private mutating func appendOrCompact(_ lines: [UInt8], allRights all: () -> [SavedProcessRights]) {
+    private mutating func appendOrCompact(_ lines: [UInt8], allRights all: () -> [SavedProcessAuthorizations])
+    {
         guard descriptor >= 0, byteCount < ProcessRightsLog.compactionBytes else { return rewrite(all()) }
         let count = lines.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         // Rewrite the log after a partial write, because an incomplete line would corrupt the next one.

@@ -253,7 +253,7 @@ extension TrustDomainStorage {
         return SecretBytes(copying: bytes)
     }
 
-    private static func filePath(of part: IssuerKeyMaterial.Component, _ paths: MeshPaths) -> String {
+    private static func filePath(of part: IssuerKeyMaterial.KeyMaterialPart, _ paths: MeshPaths) -> String {
         switch part {
         case .issuerKey: paths.issuerKeyFile
         case .issuerCertificate: paths.issuerCertificateFile

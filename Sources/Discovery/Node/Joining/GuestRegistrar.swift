@@ -89,7 +89,7 @@ struct GuestRegistrar {
         register.cancelTokens(where: revokes)
         guard let token = register.token(matchingProof: proof) else { return nil }
         guard !revokes(request.issuerKey.keyID) else { throw JoinRefusal.guestRevoked }
-        let grant = try TrustGrant(
+        let grant = try IssuerCertificateGrant(
             bundle: TrustBundle(canonical: token.bundle), discoveryKey: signer.domain.discoveryKey,
             issuer: signer.signGuestCertificate(for: request, token))
         return .admitted(grant, by: signer.domain.issuerCertificate.hostName ?? "")

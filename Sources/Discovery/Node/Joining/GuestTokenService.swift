@@ -205,7 +205,7 @@ final class GuestTokenService {
             let name = node.ownName, let roster = node.delegate.bundle?.roster
         else { return GuestAnswer(refusing: .noManagerForGuests) }
         return GuestAnswer(
-            .admitted(TrustGrant(bundle: first, discoveryKey: key, issuer: issuer), by: name),
+            .admitted(IssuerCertificateGrant(bundle: first, discoveryKey: key, issuer: issuer), by: name),
             statements: roster.statements.filter { !first.roster.statements.contains($0) })
     }
 

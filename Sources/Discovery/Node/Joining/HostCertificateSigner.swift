@@ -41,7 +41,7 @@ struct HostCertificateSigner {
 
     /// Returns whether the requesting host may have an operator or policy key. The host must be a manager, or must have had such
     /// a certificate for all names before.
-    func mayHoldOperatingKey(_ request: OperatingKeyRequest) -> Bool {
+    func mayHoldOperatingKey(_ request: PolicyOrOperatorKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
         }
@@ -62,7 +62,7 @@ struct HostCertificateSigner {
         let roster: ManagerRoster = domain.bundle.roster
         return former.issuerKeyID == root.publicKey.keyID
             || now >= CertificateLifetime(of: former).renewalByAnyManagerTime
-            || roster.mayDropRemovedRootSoon(former.issuerKeyID)
+            || roster.isRemovedRootNearEviction(former.issuerKeyID)
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
@@ -93,7 +93,7 @@ struct HostCertificateSigner {
             signedBy: root)
     }
 
-    func signOperatingCertificate(_ request: OperatingKeyRequest) throws -> Certificate {
+    func signOperatingCertificate(_ request: PolicyOrOperatorKeyRequest) throws -> Certificate {
         let life = TestOverridableDurations.issuerLifetime
         let kind = request.kind ?? .policy
         return try CertificateContents(

@@ -150,7 +150,7 @@ struct HostRegistrar {
                 request, proof: proof, ownName: own, otherNames: taken,
                 managerKeyIDs: roster.managers.map(\.hostKeyID),
                 renewing: former, at: now)
-            let grant = TrustGrant(
+            let grant = IssuerCertificateGrant(
                 bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
                 discoveryKey: domain.discoveryKey,
                 issuer: try signer.signIssuerCertificate(host))
@@ -199,7 +199,7 @@ struct HostRegistrar {
     ) throws -> HostAdminReply {
         let register = try register ?? readRegister(at: now)
         self.register = register
-        guard let request = try? OperatingKeyRequest(canonical: bytes) else {
+        guard let request = try? PolicyOrOperatorKeyRequest(canonical: bytes) else {
             let request = try IssuerCertificateRequest(canonical: bytes)
             try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
             let shown = signer.trustedIssuerCertificate(shown, forKey: request.issuerKey)
@@ -254,7 +254,7 @@ struct HostRegistrar {
             guard let bytes = try keys.certificateRequest(for: domain, revokes: revokes, at: now.wall) else {
                 break
             }
-            let request = try OperatingKeyRequest(canonical: bytes)
+            let request = try PolicyOrOperatorKeyRequest(canonical: bytes)
             guard let signer = HostCertificateSigner(domain, at: now.wall),
                 isUrgent || domain.rootKey != nil
                     || request.former != nil && signer.mayRenewNow(replacing: request.former)
@@ -291,7 +291,7 @@ struct HostRegistrar {
         // Ignore a certificate that isn't clearly newer, because several managers may answer the same request.
         let isNewer: Bool =
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
-        guard isNewer || domain.bundle.roster.mayDropRemovedRootSoon(current.issuerKeyID) else { return }
+        guard isNewer || domain.bundle.roster.isRemovedRootNearEviction(current.issuerKeyID) else { return }
         try FileBytes.replace(certificatePath, with: next.encoded)
         NodeProgram.writeLogLine("renewed the issuer certificate")
     }

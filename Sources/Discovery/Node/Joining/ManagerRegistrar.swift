@@ -42,7 +42,7 @@ struct ManagerRegistrar {
             domain.issuerCertificate.names.contains(.everything)
         else { return nil }
         let (key, root) = try loadOrCreateOwnRoot(domain)
-        return OperatingKeyRequest(
+        return PolicyOrOperatorKeyRequest(
             domain: domain.bundle.id, key: key.publicKey, host: domain.issuerKey.publicKey, kind: .root,
             former: root
         ).signed(by: key, hostIssuer: domain.issuerKey)
@@ -59,7 +59,7 @@ struct ManagerRegistrar {
 
     /// Returns a statement in which the domain's first host admits its own root, so that another manager can remove that root.
     /// Returns nil if such a statement exists, or if this host holds no active root of the trust bundle.
-    private func selfAdmissionStatement(_ domain: IssuerKeyMaterial) throws -> ManagerStatement? {
+    private func selfAdmissionStatement(_ domain: IssuerKeyMaterial) throws -> ManagerChangeStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
             let own = domain.bundle.roots.first(where: { $0.signingKey == key.publicKey })
@@ -115,7 +115,9 @@ struct ManagerRegistrar {
         try signAndAddStatement(.standby, offer, domain)
     }
 
-    func signAndAddStatement(_ kind: ManagerStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial)
+    func signAndAddStatement(
+        _ kind: ManagerChangeStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial
+    )
         throws
     {
         guard let key = domain.activeRoot else { return }
@@ -133,7 +135,7 @@ struct ManagerRegistrar {
     {
         guard let key = domain.activeRoot else { throw JoinRefusal.noManager }
         let roster = domain.bundle.roster
-        let statements: [ManagerStatement] = try roots.compactMap { id in
+        let statements: [ManagerChangeStatement] = try roots.compactMap { id in
             let named = roster.statements.first { $0.subject == id }
             guard let root = named?.root ?? roster.founding.first(where: { $0.signingKey.keyID == id }),
                 !roster.isRootRemoved(id)
@@ -143,7 +145,7 @@ struct ManagerRegistrar {
             // that stay valid.
             let kept = roster.isRootActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
-            return try ManagerStatement(
+            return try ManagerChangeStatement(
                 .removal, root: root, host: named?.host ?? name,
                 hostKeyID: named?.hostKeyID ?? [UInt8](repeating: 0, count: 16), kept: kept, signedBy: key)
         }
@@ -157,7 +159,8 @@ struct ManagerRegistrar {
     /// - Parameter takeovers: the IDs of takeover statements, in which a standby makes itself a manager. The node accepts these
     ///   statements because no manager is reachable.
     func applyStatements(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
-        try addToBundle(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
+        try addToBundle(offered.compactMap { try? ManagerChangeStatement(canonical: $0) }) {
+            statement, roster in
             confirmed.contains(statement.confirmationCode)
                 || takeovers.contains(statement.id)
                     && roster.standbys.contains { $0.subject == statement.subject }
@@ -165,9 +168,10 @@ struct ManagerRegistrar {
     }
 
     private static func makeStatement(
-        _ kind: ManagerStatement.Kind, _ root: Certificate, _ issuer: Certificate, by key: SigningKeyPair
-    ) throws -> ManagerStatement {
-        try ManagerStatement(
+        _ kind: ManagerChangeStatement.Kind, _ root: Certificate, _ issuer: Certificate,
+        by key: SigningKeyPair
+    ) throws -> ManagerChangeStatement {
+        try ManagerChangeStatement(
             kind, root: root, host: issuer.hostName ?? "", hostKeyID: issuer.signingKey.keyID, signedBy: key)
     }
 
@@ -175,13 +179,13 @@ struct ManagerRegistrar {
     ///
     /// - Parameter isOwn: whether this host signed them, in which case it is an error if any can't be added.
     private func addToBundle(
-        _ statements: [ManagerStatement], isOwn: Bool = false,
-        accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in true }
+        _ statements: [ManagerChangeStatement], isOwn: Bool = false,
+        accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in true }
     ) throws {
         let lock = try TrustDomainStorage.acquireExclusiveLock(paths)
         defer { close(lock) }
         guard let bundle = try TrustDomainStorage.readPublicData(in: paths)?.bundle else { return }
-        let next = try bundle.applying(statements, acceptsTakeover: accepts)
+        let next = try bundle.applyingManagerStatements(statements, acceptsTakeover: accepts)
         let held = Set(next.roster.statements.map(\.id))
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
         guard next != bundle else { return }

@@ -62,7 +62,7 @@ struct OperatorKeyStore {
             }
             let pair: SigningKeyPair
             if let own, !isForeign { pair = own } else { pair = try loadOrCreatePendingKey(location) }
-            return OperatingKeyRequest(
+            return PolicyOrOperatorKeyRequest(
                 domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: location.kind,
                 former: certificate?.signingKey == pair.publicKey ? certificate : nil
             ).signed(by: pair, hostIssuer: domain.issuerKey)

@@ -36,7 +36,7 @@ final class NeighbourLink: ChannelInboundHandler {
     private(set) var wasEstablished = false
     private var hasHeardClock = false
     private var tellsClockAt = MonotonicTime.current() + Limits.pingDuration
-    /// The encoded `ManagerStatement`s (signed changes to the domain's set of managers) that this neighbour has sent.
+    /// The encoded `ManagerChangeStatement`s (signed changes to the domain's set of managers) that this neighbour has sent.
     var statements: [[UInt8]] = []
     /// Whether the other host was removed from the domain. If so, the connection stays open only to tell that host of its removal.
     var isShownRemoval = false

@@ -30,7 +30,7 @@ extension Neighbours {
                 link.close("the root that certified this host was removed")
             }
         }
-        guard bundle.roster.removals.contains(where: { bundle.roster.mayDropRemovedRootSoon($0.subject) })
+        guard bundle.roster.removals.contains(where: { bundle.roster.isRemovedRootNearEviction($0.subject) })
         else {
             return
         }
@@ -96,10 +96,10 @@ extension Neighbours {
         let now = Now.current()
         let silence = TestOverridableDurations.takeoverSilence / 2
         guard now.monotonic - learning.since >= min(silence, .seconds(30)) else { return [] }
-        let statements = offered.compactMap { try? ManagerStatement(canonical: $0) }
+        let statements = offered.compactMap { try? ManagerChangeStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
         var roster = roster
-        roster.acceptValidStatements(statements)
+        roster.mergeValidStatements(statements)
         let rule = ManagerTakeoverCheck(
             hosts: delegate.hosts, revoked: delegate.revokedKeyIDs, silence: silence, at: now.wall)
         return statements.filter { $0.kind == .takeover && rule.acceptsTakeover($0, in: roster) }.map(\.id)

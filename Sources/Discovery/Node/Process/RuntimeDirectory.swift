@@ -30,8 +30,8 @@ struct RuntimeDirectory {
         // A shared node (one node for all users) skips this step, because it owns only its subdirectory of the runtime directory.
         if !directory.isShared {
             // A launcher may have requested this node just before mesh-system.service took over the directory.
-            if SharedDirectory.isNonRootDirectory(
-                MeshPaths.systemNodeDirectory, reachedBy: paths.nodeDirectory)
+            if DirectoryOwnership.isNonRootOwnedDirectory(
+                MeshPaths.systemNodeDirectory, sameAs: paths.nodeDirectory)
             {
                 return .alreadyRunning
             }
@@ -99,7 +99,7 @@ struct RuntimeDirectory {
 
     /// Returns whether a process accepts connections at `path`.
     private static func acceptsConnections(_ path: String) -> Bool {
-        guard let probe = Socket.connected(to: path, isBlocking: false) else { return false }
+        guard let probe = Socket.makeConnected(to: path, isBlocking: false) else { return false }
         close(probe)
         return true
     }

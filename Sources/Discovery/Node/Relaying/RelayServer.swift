@@ -169,7 +169,7 @@ final class RelayServer {
 
     /// Connects to `endpoint` and sends `flight`, blocking the calling thread. Returns nil on failure or timeout.
     private static func connect(to endpoint: Endpoint, sending flight: [UInt8]) -> Int32? {
-        guard let socket = Socket.connected(to: endpoint, isBlocking: false) else { return nil }
+        guard let socket = Socket.makeConnected(to: endpoint, isBlocking: false) else { return nil }
         // The send doesn't need a retry, because a new connection's buffer always has room.
         guard
             Poll.wait(for: .output(socket), milliseconds: Int(Limits.callBackDuration.milliseconds / 2))

@@ -63,7 +63,7 @@ final class DHTProcessHandle {
     /// Opens a UDP socket, on an arbitrary port because no outsider needs to know it. Returns nil on failure, such as an
     /// unsupported address family.
     private static func openUDPSocket(_ endpoint: Endpoint) -> Int32? {
-        Socket.bound(to: endpoint, .datagrams, isBlocking: true) {
+        Socket.makeBound(to: endpoint, .datagrams, isBlocking: true) {
             if endpoint.address.isV6 { Socket.set(.ipv6Only, on: $0) }
         }
     }

@@ -155,7 +155,7 @@ package struct ConfigurationCompiler {
     private mutating func applyKey(
         _ configuration: inout WorkloadConfiguration, _ key: ConfigurationKey, _ value: YAMLValue
     ) {
-        let names = NameResolutionContext(namespace: namespace, trustDomain: trustDomain)
+        let names = WorkloadNameContext(namespace: namespace, trustDomain: trustDomain)
         switch key.form {
         // These keys were already read, before all others.
         case .schema, .workload, .namespace: break
@@ -233,14 +233,14 @@ package struct ConfigurationCompiler {
 
     private static func mergingHostNameEntries(_ items: [YAMLValue], of key: ConfigurationKey) -> [YAMLValue]
     {
-        let texts: [String] = key.mergingHostNames(items.compactMap(\.text))
+        let texts: [String] = key.mergingHostNamesIntoOneEntry(items.compactMap(\.text))
         guard items.allSatisfy({ $0.text != nil }), texts.count < items.count else { return items }
         return texts.map { YAMLValue(content: .text($0, isPlain: false), line: items[0].line) }
     }
 
     /// Parses one entry of a list-valued key, and adds it to `configuration`.
     private static func addListEntry(
-        _ item: YAMLValue, of key: ConfigurationKey, _ names: NameResolutionContext,
+        _ item: YAMLValue, of key: ConfigurationKey, _ names: WorkloadNameContext,
         to configuration: inout WorkloadConfiguration
     ) throws(ConfigurationProblem) {
         switch (key.form, item.content) {

@@ -114,13 +114,13 @@ extension ConfigurationCompiler {
             let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
             for item in items { fields.append((key, try requireString(item, key))) }
         }
-        return Site.encodeFields(fields)
+        return WebsiteConfiguration.joinFieldsWithNUL(fields)
     }
 
     /// Parses an `accepts` entry such as `{from: client, ports: [8080], requests: ["GET /items/*"]}`.
     static func parseAcceptsEntry(
-        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: NameResolutionContext
-    ) throws(ConfigurationProblem) -> WorkloadConfiguration.AcceptRule {
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: WorkloadNameContext
+    ) throws(ConfigurationProblem) -> WorkloadConfiguration.InboundAccessRule {
         var values = try valuesByUniqueKey(
             pairs, knownKeys: ["from", "ports", "requests"], context: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
@@ -130,7 +130,7 @@ extension ConfigurationCompiler {
         }
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.parsePorts) ?? []
         let text = try requireString(from, "from")
-        return WorkloadConfiguration.AcceptRule(
+        return WorkloadConfiguration.InboundAccessRule(
             from: try from.attachingLineToErrors { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseWorkloadPattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)

@@ -11,7 +11,7 @@ package enum PolicyGrammar {
     package static func parseDuration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let units: [String: Double] = ["s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000]
         guard text.dropLast().allSatisfy(\.isNumber),
-            let total = DurationText.milliseconds(text, units: units),
+            let total = DurationParser.milliseconds(text, units: units),
             (1_000...31_536_000_000).contains(total)
         else {
             throw ConfigurationError(

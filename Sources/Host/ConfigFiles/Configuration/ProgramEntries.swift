@@ -65,7 +65,7 @@ extension ConfigurationCompiler {
     ) throws(ConfigurationProblem) {
         guard let place = try? WorkloadName(namespace: "default", name: "program") else { return }
         var own = WorkloadConfiguration(workload: place)
-        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
+        let names = WorkloadNameContext(namespace: "default", trustDomain: nil)
         for name in WorkloadProgram.imageKeys {
             guard let value = values[name], let key = ConfigurationKey.named(name) else { continue }
             guard values["image"] != nil else {

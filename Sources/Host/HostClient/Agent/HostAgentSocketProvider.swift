@@ -144,6 +144,6 @@ package final class HostAgentSocketProvider {
     }
 
     private static func dial(_ callee: String) -> Int32? {
-        ResolvedAddress(service: callee).flatMap { Socket.connected(to: $0, isBlocking: true) }
+        ResolvedAddress(service: callee).flatMap { Socket.makeConnected(to: $0, isBlocking: true) }
     }
 }

@@ -20,7 +20,7 @@ package struct LauncherCommandSocket {
             let instance = Instance(directory: directory, status: .failure(.gone), paths: paths)
             guard instance.matchesName(name) else { continue }
             let path = directory + "/" + MeshPaths.ordersSocketName
-            if let socket = Socket.connected(to: path, .packets, isBlocking: true) {
+            if let socket = Socket.makeConnected(to: path, .packets, isBlocking: true) {
                 found.append((instance, socket))
             }
         }

@@ -38,7 +38,7 @@ package struct DomainManagers {
     package var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
     /// The statement by which this host took over as manager, if it has done so.
-    package var takeover: ManagerStatement? {
+    package var takeover: ManagerChangeStatement? {
         roster.statements.first { $0.kind == .takeover && $0.hostKeyID == ownKeyID }
     }
 

@@ -40,7 +40,7 @@ package enum OriginalHostProbe {
     )
         -> Bool
     {
-        let socket = Socket.connected(to: endpoint, isBlocking: true) {
+        let socket = Socket.makeConnected(to: endpoint, isBlocking: true) {
             Socket.setSendTimeout(milliseconds: 3_000, on: $0)
             Socket.setReceiveTimeout(milliseconds: 10_000, on: $0)
         }

@@ -62,7 +62,7 @@ package enum DomainChecks {
             isAlone ? "no other host is reachable, so check this host's network and load first; " : ""
         return .bad(
             "hosts", "\(name) is not responding",
-            fix: HostLoad.prefixingOverloadNote("\(doubt)if \(name) is off, \(remedy)"))
+            fix: HostLoad.adviceWithOverloadNote("\(doubt)if \(name) is off, \(remedy)"))
     }
 
     private static func failedUpdateFindings(_ hosts: DomainHosts) throws -> [Finding] {

@@ -140,7 +140,7 @@ extension KeyFiles {
         _ kind: CertificateContents.Kind, _ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths
     ) -> [UInt8] {
         let issuer = (try? KeyFiles.readKey(paths.issuerKeyFile)).map { SigningKeyPair(seed: $0) }
-        return OperatingKeyRequest(
+        return PolicyOrOperatorKeyRequest(
             domain: bundle.id, key: key.publicKey, host: issuer?.publicKey, kind: kind
         ).signed(by: key, hostIssuer: issuer)
     }

@@ -140,7 +140,7 @@ package final class RunnerClient {
         else {
             throw CommandError(
                 "mesh-runner at \(paths.runnerSocket) is not responding",
-                fix: HostLoad.prefixingOverloadNote("try again, or see \(paths.runnerLog)"))
+                fix: HostLoad.adviceWithOverloadNote("try again, or see \(paths.runnerLog)"))
         }
         guard case .refused(let why, let fix) = answer else {
             answers?[bytes] = answer

@@ -35,7 +35,7 @@ package enum AdminClient {
     ) -> [Result<AdminAnswer, AdminFailure>] {
         var calls: [HTTPClient.PendingHTTPRequest] = []
         let indices = questions.map { question -> Result<Int, AdminFailure> in
-            guard let socket = Socket.connected(to: question.socket, isBlocking: false) else {
+            guard let socket = Socket.makeConnected(to: question.socket, isBlocking: false) else {
                 let code = errno
                 return .failure([ECONNREFUSED, ENOENT, ENOTDIR].contains(code) ? .gone : .unreachable(code))
             }

@@ -61,7 +61,7 @@ package struct VolumeRecords {
 
     /// Deletes a volume's record, lineage record and frozen marker file. The records of copies are unaffected.
     package func removeRecords(_ volume: String) {
-        unlink(paths.generatedVolumeMarkerFile(of: volume))
+        unlink(paths.frozenGeneratedVolumeMarkerFile(of: volume))
         LineageRecords(paths: paths).removeRecord(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }

@@ -25,7 +25,7 @@ extension MeshPaths {
 
     /// Switches `domain` to the system-wide domain directory if `nodeDirectory` leads to the node that all users share.
     mutating func selectDomainDirectory() {
-        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
+        if DirectoryOwnership.isNonRootOwnedDirectory(MeshPaths.systemNodeDirectory, sameAs: nodeDirectory) {
             domain = MeshPaths.systemDomain
         }
     }

@@ -44,7 +44,9 @@ package struct ExternalToolRun {
         let process: pid_t
         var served: Result<Void, CommandError> = .success(())
         if let pipe {
-            guard let started = child.spawn(piping: pipe.stream) else { throw spawnError(words[0], errno) }
+            guard let started = child.spawnWithPipe(onStandardStream: pipe.stream) else {
+                throw spawnError(words[0], errno)
+            }
             process = started.process
             let former = signal(SIGPIPE, SIG_IGN)
             served = Result { () throws(CommandError) in try pipe.serve(started.pipe) }

@@ -19,7 +19,7 @@ package struct FrameConnection: ~Copyable {
     ///
     /// - Parameter name: the expected listener, for error messages.
     package init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(CommandError) {
-        guard let socket = Socket.connected(to: path, isBlocking: true) else {
+        guard let socket = Socket.makeConnected(to: path, isBlocking: true) else {
             let code = errno
             if [ENOENT, ECONNREFUSED, ENOTDIR].contains(code) { return nil }
             throw CommandError(

@@ -11,7 +11,7 @@ extension Socket {
         socket: Int32, port: UInt16
     )? {
         let endpoint = Endpoint(IPAddress(v4: isLoopback ? INADDR_LOOPBACK : INADDR_ANY), port)
-        let socket = listening(at: endpoint, backlog: 64, isBlocking: true) {
+        let socket = makeListening(at: endpoint, backlog: 64, isBlocking: true) {
             Socket.set(.reuseAddress, on: $0)
         }
         return socket.map { ($0, localEndpoint(of: $0)?.port ?? port) }

@@ -42,7 +42,7 @@ extension ComposePlan {
     }
 
     private func networkMemberships(of service: ComposeValue.Entry, _ declared: [String: ComposeValue])
-        -> [NetworkMembership]
+        -> [ComposeNetworkMembership]
     {
         let value = service.value
         return ((try? ComposeServiceNames.networks(of: value)) ?? []).map { key in
@@ -50,7 +50,7 @@ extension ComposePlan {
             let isExternal =
                 external?.entries.isEmpty == false || (try? external?.requireBoolean("external")) == true
             let name = declared[key]?["name"]?.text ?? external?["name"]?.text ?? (isExternal ? key : nil)
-            var membership = NetworkMembership(
+            var membership = ComposeNetworkMembership(
                 network: name ?? "\(project.name.lowercased())_\(key)", isNamed: name != nil,
                 aliases: [service.key] + ["container_name", "hostname"].compactMap { value[$0]?.text }
                     + (value["networks"]?[key]?["aliases"]?.items.compactMap(\.text) ?? []))

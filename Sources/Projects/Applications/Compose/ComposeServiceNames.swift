@@ -7,8 +7,8 @@ import Workloads
 struct ComposeServiceNames {
     /// A service as seen by the other services in its networks. Computed once and shared, because each of those services needs it.
     final class NetworkMember {
-        let call: WorkloadConfiguration.CallRule
-        let accept: WorkloadConfiguration.AcceptRule
+        let call: WorkloadConfiguration.OutboundAccessRule
+        let accept: WorkloadConfiguration.InboundAccessRule
         /// The service's name in the file, in lower case.
         let key: String
         /// The service's name in the compose file, as an alias. Nil if that name is invalid, or matches the workload's name. A

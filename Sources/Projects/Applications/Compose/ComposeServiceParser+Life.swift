@@ -172,7 +172,7 @@ extension ComposeServiceParser {
             configuration.restart = .always
         }
         if value["endpoint_mode"]?.text?.lowercased() == "dnsrr" {
-            workload.listNames = [InstanceAddressInfo.anyName]
+            workload.listNames = [InstanceAddressAndDNSInfo.anyName]
         }
         configuration.placement.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
         if let limits = value["resources"]?["limits"] { try readDeployResourceLimits(limits) }

@@ -19,7 +19,7 @@ extension ComposeServiceParser {
                 }
                 for one in entry.value.items { fields.append((entry.key, try one.requireString(entry.key))) }
             }
-            texts.append(Site.encodeFields(fields))
+            texts.append(WebsiteConfiguration.joinFieldsWithNUL(fields))
         }
         return texts
     }
@@ -56,7 +56,8 @@ extension ComposeServiceParser {
             var fields = [("port", String(route.target.split(separator: ":").last ?? ""))]
             if let path = route.path { fields.append(("path", path)) }
             if route.isStripped { fields.append(("strip", "true")) }
-            guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
+            guard let site = try? WebsiteConfiguration(fields: route.hosts.map { ("name", $0) } + fields)
+            else { continue }
             let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
             let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
             // Suggest a dummy password that mesh rejects, so that pasting the suggestion unchanged can't expose a protected site.

@@ -152,7 +152,7 @@ package struct ComposeServiceParser {
         }
         // Normalize the name as a mesh config does, so that the next `mesh apply` detects no change.
         configuration.image.name = try value.withSourceLocation { () throws(ConfigurationError) in
-            try ImageName(parsing: name).shortName
+            try ContainerImageName(parsing: name).shortName
         }
     }
 
@@ -329,10 +329,11 @@ package struct ComposeServiceParser {
 
     /// Reads one `x-mesh` key into the configuration, replacing any value derived from standard compose keys.
     mutating func readMeshKey(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
-        let own = NameResolutionContext(
+        let own = WorkloadNameContext(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)
-        for text in key.mergingHostNames(try ComposeServiceParser.meshKeyStrings(value, of: key)) {
+        for text in key.mergingHostNamesIntoOneEntry(try ComposeServiceParser.meshKeyStrings(value, of: key))
+        {
             try value.withSourceLocation { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
         }
         key.copy(fresh, &configuration)

@@ -102,7 +102,7 @@ package struct ComposeWorkload: Sendable {
     /// The services that share this service's network namespace, starting with this service. Each becomes a program of the
     /// workload. Empty if the namespace isn't shared.
     package var members: [ComposeWorkload] = []
-    package var networks: [NetworkMembership] = []
+    package var networks: [ComposeNetworkMembership] = []
     /// The `x-mesh` keys that the service inherits from the compose file's top level or from a volume. These keys apply only if
     /// the service has data.
     package var inheritedKeys: Set<String> = []
@@ -111,8 +111,8 @@ package struct ComposeWorkload: Sendable {
     package var parallelSet: String?
     /// The `calls` entries that let the workload's instances connect to each other. The entries apply once each instance has its
     /// own address.
-    package var ownCalls: [WorkloadConfiguration.CallRule] = []
-    /// The first labels of the DNS names that resolve to a list of the workload's instances. See `InstanceAddressInfo.listNames`.
+    package var ownCalls: [WorkloadConfiguration.OutboundAccessRule] = []
+    /// The first labels of the DNS names that resolve to a list of the workload's instances. See `InstanceAddressAndDNSInfo.listNames`.
     package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {

@@ -14,7 +14,7 @@ struct IngressSites {
         "allowlist", "allow-list", "whitelist", "inbound-cidrs",
     ]
 
-    private(set) var sites: [WorkloadName: [Site]] = [:]
+    private(set) var sites: [WorkloadName: [WebsiteConfiguration]] = [:]
     private(set) var findings: [ComposeFinding] = []
     private let routes: [ManifestServices.Route]
     private let objects: ManifestObjects
@@ -54,7 +54,7 @@ struct IngressSites {
             if tls == nil { fields.append(("authority", "none")) }
             fields += contents.keys.sorted().map { ($0, "Secret/\(tls?["secretName"]?.text ?? "")") }
             var site = try backend.withSourceLocation { () throws(ConfigurationError) in
-                try Site(fields: fields)
+                try WebsiteConfiguration(fields: fields)
             }
             site.contents = contents
             sites[workload, default: []].append(site)
@@ -104,7 +104,7 @@ struct IngressSites {
         let owner =
             (try? resolveBackend(backend, in: ingress.namespace))?.0
             ?? (named?.callees.first ?? routes.lazy.compactMap(\.callees.first).first)?.member.name
-        guard let owner, let site = try? Site(fields: fields) else { return false }
+        guard let owner, let site = try? WebsiteConfiguration(fields: fields) else { return false }
         sites[owner, default: []].append(site.denyingAllClients)
         return true
     }
@@ -113,7 +113,8 @@ struct IngressSites {
     private static func literalPrefix(of path: String) -> String {
         let plain = path.firstRange(of: "(/|$)").map { path[..<$0.lowerBound] } ?? path[...]
         let parts = plain.drop { $0 == "^" }.split(separator: "/").prefix { part in
-            (try? Site(fields: [("name", "a"), ("path", "/" + part)])) != nil && !part.contains("+")
+            (try? WebsiteConfiguration(fields: [("name", "a"), ("path", "/" + part)])) != nil
+                && !part.contains("+")
         }
         return parts.map { "/" + $0 }.joined()
     }

@@ -90,7 +90,7 @@ struct NetworkPolicies {
     /// Returns the callers that `member` accepts, and the ports that it serves. The ports are `[.any]` if no policy limits them.
     func inboundRules(
         for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
-    ) -> (accepts: [WorkloadConfiguration.AcceptRule], serves: [ServicePort]) {
+    ) -> (accepts: [WorkloadConfiguration.InboundAccessRule], serves: [ServicePort]) {
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.ingress.map { (policy, $0) }
         }
@@ -154,7 +154,7 @@ struct NetworkPolicies {
     /// Returns the workloads and ports that `member` may call, and its egress rules for destinations outside the mesh.
     func outboundRules(
         for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
-    ) -> (calls: [WorkloadConfiguration.CallRule], egress: [WorkloadConfiguration.Egress]) {
+    ) -> (calls: [WorkloadConfiguration.OutboundAccessRule], egress: [WorkloadConfiguration.Egress]) {
         let callees = others.filter { !$0.dialablePorts.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.egress.map { (policy, $0) }
@@ -183,7 +183,7 @@ struct NetworkPolicies {
                 ways += NetworkPolicies.egressRules(networks.map(\.description), rule.ports)
             }
         }
-        let calls = callees.flatMap { callee -> [WorkloadConfiguration.CallRule] in
+        let calls = callees.flatMap { callee -> [WorkloadConfiguration.OutboundAccessRule] in
             guard let open = numbers[callee.name] else { return [] }
             guard let open else { return [.init(target: callee.name, port: nil)] }
             return open.sorted().map { .init(target: callee.name, port: $0) }

@@ -327,7 +327,8 @@ extension PodReader {
         // Derive the volume's name from its file paths, so that a changed set of files gets a new volume without stale files.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
-        let volume = try self.validatedVolumeName(stem + GeneratedVolume.nameSuffix(forFiles: paths), item)
+        let volume = try self.validatedVolumeName(
+            stem + GeneratedVolumeNaming.hashSuffix(forFilePaths: paths), item)
         for (path, file) in zip(paths, own) {
             addVolumeFile("\(volume)/\(path)", file.bytes)
         }

@@ -109,13 +109,14 @@ extension PodReader {
                     fix: "percent-encode them, as in %20")
             }
             return .probe(
-                ServiceProbe(port: try resolveProbePort(page["port"], page), path: isPlain ? path : nil))
+                HealthCheckPortProbe(
+                    port: try resolveProbePort(page["port"], page), path: isPlain ? path : nil))
         }
         guard let socket = value["tcpSocket"] ?? value["grpc"] else {
             throw value.errorAtLocation(
                 "the probe has no handler", fix: "add httpGet, tcpSocket, grpc or exec")
         }
-        return .probe(ServiceProbe(port: try resolveProbePort(socket["port"], socket), path: nil))
+        return .probe(HealthCheckPortProbe(port: try resolveProbePort(socket["port"], socket), path: nil))
     }
 
     /// Resolves a probe's port, which is a number or the name of one of the container's ports.
@@ -241,7 +242,7 @@ extension PodReader {
 
     mutating func readConcurrencyPolicy(_ value: ComposeValue) throws(FileNote) {
         let text = try value.requireString("concurrencyPolicy")
-        guard let overlap = Schedule.OverlapPolicy(rawValue: text.lowercased()) else {
+        guard let overlap = Schedule.RunOverlapPolicy(rawValue: text.lowercased()) else {
             throw value.errorAtLocation(
                 "unknown concurrencyPolicy \(text)", fix: "use Allow, Forbid or Replace")
         }

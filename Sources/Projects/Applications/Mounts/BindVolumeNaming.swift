@@ -14,7 +14,7 @@ struct BindVolumeNaming {
     /// A bind mount with the `data` role in a current deployment order.
     private struct DeployedBindMount {
         let spec: WorkloadSpec
-        let origin: Mount.Origin?
+        let origin: Mount.OriginalDataLocation?
         let root: Root
         /// The path relative to the project, or nil if the file specifies an absolute path outside the project.
         let key: String?

@@ -186,7 +186,7 @@ package struct MountRoles {
     private struct ExplicitRole {
         let workload: WorkloadName
         let mount: Mount
-        let role: Mount.Role
+        let role: Mount.StorageRole
 
         /// Returns whether this user-declared role also applies to the mount `other`. A role declared for a mount source applies
         /// in all services that mount the source or one of its subdirectories.
@@ -236,7 +236,9 @@ package struct MountRoles {
 
     // MARK: Roles
 
-    private mutating func role(of mount: Mount, in service: Service, _ marks: [ExplicitRole]) -> Mount.Role {
+    private mutating func role(of mount: Mount, in service: Service, _ marks: [ExplicitRole])
+        -> Mount.StorageRole
+    {
         let covering: [ExplicitRole] = marks.filter { $0.covers(mount, of: service.spec.workload) }
         if let mark = covering.max(by: { ($0.mount.path?.count ?? 0) < ($1.mount.path?.count ?? 0) }) {
             return mark.role
@@ -336,7 +338,9 @@ package struct MountRoles {
         for (index, service) in services.enumerated() {
             for (number, mount) in mounts[index].enumerated() {
                 guard let path = mount.path else { continue }
-                if mount.role == .local { mounts[index][number].origin = Mount.Origin(host: "", path: path) }
+                if mount.role == .local {
+                    mounts[index][number].origin = Mount.OriginalDataLocation(host: "", path: path)
+                }
                 guard let root = all.enclosingRoots(path).first,
                     service.spec.placement.count != .eachHost,
                     mount.role != .local
@@ -365,7 +369,7 @@ package struct MountRoles {
         for index in mounts.indices {
             for number in mounts[index].indices
             where mounts[index][number].role == .local && mounts[index][number].origin == nil {
-                mounts[index][number].origin = Mount.Origin(host: "", path: "")
+                mounts[index][number].origin = Mount.OriginalDataLocation(host: "", path: "")
             }
         }
     }
@@ -380,7 +384,7 @@ package struct MountRoles {
             mount.role = .shared
             return mount
         }
-        mount.origin = Mount.Origin(host: "", path: root.path)
+        mount.origin = Mount.OriginalDataLocation(host: "", path: root.path)
         mount.role = isStanding || surroundings.movesAll ? .data : .pinned
         guard mount.role == .data else { return mount }
         mount.volume = root.volume
@@ -426,7 +430,7 @@ package struct MountRoles {
                 }
                 guard former != nil || surroundings.movesAll else {
                     mounts[index][number].role = .pinned
-                    mounts[index][number].origin = Mount.Origin(host: "", path: "")
+                    mounts[index][number].origin = Mount.OriginalDataLocation(host: "", path: "")
                     continue
                 }
                 let owner: WorkloadName =

@@ -170,7 +170,7 @@ enum SystemdValueParsing {
             "m": 60_000, "min": 60_000, "minute": 60_000, "minutes": 60_000, "h": 3_600_000,
             "hr": 3_600_000, "hour": 3_600_000, "hours": 3_600_000, "": 1000,
         ]
-        guard let total = DurationText.milliseconds(text, units: units), total < 0x1p54 else { return nil }
+        guard let total = DurationParser.milliseconds(text, units: units), total < 0x1p54 else { return nil }
         return .milliseconds(UInt64(min(total, 365 * 86_400_000).rounded()))
     }
 }

@@ -30,7 +30,7 @@ enum AddressConflictChecks {
             for line in workload.configuration.publish {
                 guard
                     let site = others.first(where: {
-                        $0.shouldRun && $0.placement.siteClaimTime(at: line.port) != nil
+                        $0.shouldRun && $0.placement.timeSitesFirstClaimed(port: line.port) != nil
                     }),
                     own?.shouldRun != true || !publishesPort(name, line.port, runner.paths)
                 else { continue }
@@ -40,7 +40,7 @@ enum AddressConflictChecks {
             }
             for site in workload.spec.placement.sites where !site.deniesAllClients {
                 for address in site.names {
-                    let key: UInt64 = site.addressClaim(forName: address).key
+                    let key: UInt64 = site.claimOnSiteAddress(name: address).key
                     guard
                         let owner = others.first(where: {
                             $0.placement.sites.isEmpty && $0.placement.claims[key] != nil

@@ -16,7 +16,7 @@ package struct ComposePrerequisites {
     /// Whether to rebuild the images that the project builds, without fetching the other images again.
     package var rebuilds: Bool
     /// Called with an image's name just before a build uses that stored image as its base image.
-    package var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
+    package var refreshBase: (ContainerImageName) throws(CommandError) -> Void = { _ in }
 
     private let received: ReceivedProject?
 
@@ -82,9 +82,11 @@ package struct ComposePrerequisites {
     /// manager has other versions of those images.
     private func fetchDeployedImages(_ workloads: [AppliedWorkload]) {
         let store = ImageStore(paths: paths)
-        var seen: Set<ImageName> = []
+        var seen: Set<ContainerImageName> = []
         for workload in workloads where !workload.configuration.placement.update.isSet {
-            for case let name? in workload.configuration.images.map({ try? ImageName(parsing: $0.name) })
+            for case let name? in workload.configuration.images.map({
+                try? ContainerImageName(parsing: $0.name)
+            })
             where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
                 && seen.insert(name).inserted
             {
@@ -104,7 +106,7 @@ package struct ComposePrerequisites {
     }
 
     /// Enforces the pull policies `always` and `never`, and pulls the image again if `isFresh`.
-    private func pullImageIfRequired(_ name: ImageName, _ pulling: ComposeWorkload.PullPolicy)
+    private func pullImageIfRequired(_ name: ContainerImageName, _ pulling: ComposeWorkload.PullPolicy)
         throws(CommandError)
     {
         let store = ImageStore(paths: paths)

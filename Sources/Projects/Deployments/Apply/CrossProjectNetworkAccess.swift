@@ -56,7 +56,7 @@ package struct CrossProjectNetworkAccess {
     /// Makes a service accept calls from the services in disabled profiles, which `mesh run` can start. A service with no other
     /// callers accepts calls from itself, because instances of it that `mesh run` starts couldn't find the service otherwise.
     private static func acceptOneOffRuns(
-        to configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership],
+        to configuration: inout WorkloadConfiguration, _ networks: [ComposeNetworkMembership],
         _ dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }

@@ -56,7 +56,7 @@ package struct DependencyValidation {
         _ name: WorkloadName, _ applied: [AppliedWorkload], _ paths: MeshPaths
     ) -> Bool {
         let image = applied.first { $0.spec.workload == name }?.configuration.image.name ?? ""
-        guard !image.isEmpty, let name = try? ImageName(parsing: image) else { return false }
+        guard !image.isEmpty, let name = try? ContainerImageName(parsing: image) else { return false }
         return ImageStore(paths: paths).image(name) == nil
     }
 

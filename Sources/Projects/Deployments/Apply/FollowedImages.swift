@@ -8,7 +8,7 @@ import Workloads
 extension ImageStore {
     /// Pulls the named images again if they came from a registry. If the registry is unreachable, the local image is used.
     func pullAgain(_ names: [String]) {
-        for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) })
+        for case let name? in Set(names).sorted().map({ try? ContainerImageName(parsing: $0) })
         where isFromRegistry(name) {
             do throws(CommandError) { _ = try fetchAndStore(ImageSource(of: name), as: name) } catch {
                 warnOfFailedPull(name, error)
@@ -16,7 +16,7 @@ extension ImageStore {
         }
     }
 
-    func warnOfFailedPull(_ name: ImageName, _ error: CommandError) {
+    func warnOfFailedPull(_ name: ContainerImageName, _ error: CommandError) {
         UserNotices.send(
             "mesh: cannot pull \(name.shortName), using the local image: \(error.what)\n"
         )

@@ -16,7 +16,9 @@ package enum InheritedImageVolumes {
         var declared: [WorkloadName: [ComposeWorkload.ImageVolume]] = [:]
         let store = ImageStore(paths: paths)
         for compose in workloads.compactMap(\.compose).flatMap(\.services) where compose.sharesVolumes {
-            guard let name = try? ImageName(parsing: compose.configuration.image.name) else { continue }
+            guard let name = try? ContainerImageName(parsing: compose.configuration.image.name) else {
+                continue
+            }
             let owner = compose.configuration.workload
             let targets = (store.image(name)?.volumes ?? []).compactMap {
                 try? ConfigurationGrammar.parseMountTarget($0)

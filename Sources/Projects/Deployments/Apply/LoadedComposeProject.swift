@@ -336,7 +336,7 @@ final class HostPortAllocator {
     private static func tryBind(_ port: UInt16, _ wanted: PortPublication) -> UInt16? {
         let kind: Socket.Kind = wanted.port.protocol == .udp ? .datagrams : .stream
         let endpoint = Endpoint(IPAddress(v4: wanted.address?.v4 ?? 0), port)
-        guard let socket = Socket.bound(to: endpoint, kind, isBlocking: true) else { return nil }
+        guard let socket = Socket.makeBound(to: endpoint, kind, isBlocking: true) else { return nil }
         defer { close(socket) }
         return Socket.localEndpoint(of: socket)?.port
     }

@@ -106,7 +106,7 @@ package struct ProgramFileConverter {
         configuration.isNamed = true
         configuration.command = program.command
         configuration.restart = program.restart
-        let names = NameResolutionContext(
+        let names = WorkloadNameContext(
             namespace: configuration.workload.namespace, trustDomain: TrustFiles.trustDomainName(.current()))
         var settings = program.settings
         if let user = program.user { settings.append(.init(key: "user", value: user, line: 1)) }
@@ -125,7 +125,7 @@ package struct ProgramFileConverter {
     }
 
     private func applySetting(
-        _ setting: ImportedProgram.MeshConfigSetting, _ names: NameResolutionContext,
+        _ setting: ImportedProgram.MeshConfigSetting, _ names: WorkloadNameContext,
         _ configuration: inout WorkloadConfiguration
     ) throws {
         guard let key = ConfigurationKey.named(setting.key), key.form != .command, key.form != .programs,

@@ -30,7 +30,7 @@ package enum SiteDeployment {
         var routes: [SitePlan.Route] = []
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
             let sites = try workload.spec.placement.sites.flatMap(\.splitByScheme).compactMap {
-                site -> Site? in
+                site -> WebsiteConfiguration? in
                 do { return try resolvedSite(site, of: workload, directories.paths) } catch {
                     let failure = CommandError(error)
                     try rejectSite(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
@@ -56,8 +56,8 @@ package enum SiteDeployment {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port
             else { continue }
-            workloads[index].configuration.allowCalls(
-                from: .sites, for: [PortPublication(port: ServicePort(port, .tcp), target: port)])
+            workloads[index].configuration.allowCallsToPublishedPorts(
+                from: .sites, publications: [PortPublication(port: ServicePort(port, .tcp), target: port)])
         }
         return workloads
     }
@@ -97,8 +97,10 @@ package enum SiteDeployment {
         UserNotices.send("note: an Ingress rule isn't served: \(failure)\n")
     }
 
-    private static func resolvedSite(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
-        -> Site
+    private static func resolvedSite(
+        _ given: WebsiteConfiguration, of workload: AppliedWorkload, _ paths: MeshPaths
+    ) throws
+        -> WebsiteConfiguration
     {
         var site = given
         site.port = try site.port ?? inferPort(of: workload, paths)
@@ -131,7 +133,7 @@ package enum SiteDeployment {
 
     /// Verifies that a user-supplied certificate covers the site's names and matches its key, because one bad pair makes Caddy
     /// reject its whole config.
-    private static func checkOwnCertificate(of site: Site, _ paths: MeshPaths) throws {
+    private static func checkOwnCertificate(of site: WebsiteConfiguration, _ paths: MeshPaths) throws {
         guard let certificate = site.contents["certificate"], let key = site.contents["key"],
             let facts = X509Summary(pem: certificate)
         else { return }
@@ -198,7 +200,9 @@ package enum SiteDeployment {
     )
         throws
     {
-        for bypass in workloads.flatMap({ $0.spec.accessControlBypassErrors(in: $0.configuration.publish) }
+        for bypass in workloads.flatMap({
+            $0.spec.errorsForPortsBypassingSiteAccess(in: $0.configuration.publish)
+        }
         ) {
             UserNotices.send("note: \(bypass)\n")
         }

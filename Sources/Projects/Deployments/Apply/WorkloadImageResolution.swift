@@ -23,7 +23,7 @@ package enum WorkloadImageResolution {
             $0.health != nil
         }
         var checks: [String: HealthCheck?] = [:]
-        func healthCheck(_ digest: String, _ name: ImageName) -> HealthCheck? {
+        func healthCheck(_ digest: String, _ name: ContainerImageName) -> HealthCheck? {
             let key: String = "\(name.fullName) \(digest)"
             let check: HealthCheck? =
                 checks[key] ?? store.healthCheck(ofImage: digest, named: name, fallbackSpecs: checked)
@@ -78,7 +78,7 @@ package enum WorkloadImageResolution {
             }
             workloads[index].spec.images = digests
             workloads[index].spec.imageOrigins = origins
-            if isPinned { workloads[index].spec.pinImageDigests() }
+            if isPinned { workloads[index].spec.pinImagesToRecordedDigests() }
         }
     }
 
@@ -88,10 +88,10 @@ package enum WorkloadImageResolution {
     package static func prepareImageUpdateChecks(of workloads: [AppliedWorkload], in paths: MeshPaths)
         -> [String]
     {
-        let followed: [ImageName] = workloads.filter(\.configuration.placement.update.isSet).flatMap(
+        let followed: [ContainerImageName] = workloads.filter(\.configuration.placement.update.isSet).flatMap(
             \.configuration.images
         )
-        .compactMap { try? ImageName(parsing: $0.name) }
+        .compactMap { try? ContainerImageName(parsing: $0.name) }
         let access = RegistryCredentialStore(paths)
         if !followed.isEmpty { access.suspendUnusedEntryRemoval() }
         return Set(followed).filter { $0.digest == nil }.sorted { $0.fullName < $1.fullName }.compactMap {

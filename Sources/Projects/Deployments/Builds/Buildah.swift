@@ -82,7 +82,7 @@ struct Buildah {
         return id
     }
 
-    func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError)
+    func build(_ context: String, _ options: [String], as name: ContainerImageName) throws(CommandError)
         -> ExternalToolRun
     {
         let former = try imageID(of: name)
@@ -96,7 +96,7 @@ struct Buildah {
         return built
     }
 
-    func exportImage(_ name: ImageName) throws(CommandError) -> ImageSource {
+    func exportImage(_ name: ContainerImageName) throws(CommandError) -> ImageSource {
         let pushed = try run(["push", "--format", "v2s2", privateTag(for: name), "dir:\(directory)/image"])
         guard pushed.hasSucceeded else {
             throw CommandError(
@@ -108,11 +108,11 @@ struct Buildah {
     }
 
     /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
-    private func privateTag(for name: ImageName) -> String {
+    private func privateTag(for name: ContainerImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.fullName)".utf8)).prefix(8).hex
     }
 
-    private func imageID(of name: ImageName) throws(CommandError) -> String? {
+    private func imageID(of name: ContainerImageName) throws(CommandError) -> String? {
         Buildah.lastOutputWord(try run(["images", "--quiet", privateTag(for: name)]))
     }
 

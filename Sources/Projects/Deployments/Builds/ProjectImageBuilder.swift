@@ -15,9 +15,9 @@ import Workloads
 
 struct ProjectImageBuilder {
     var received: ReceivedProject?
-    var refreshBase: (ImageName) throws(CommandError) -> Void = { _ in }
-    private var open: [ImageName: ComposeWorkload] = [:]
-    private let names: Set<ImageName>
+    var refreshBase: (ContainerImageName) throws(CommandError) -> Void = { _ in }
+    private var open: [ContainerImageName: ComposeWorkload] = [:]
+    private let names: Set<ContainerImageName>
     private let store: ImageStore
     private let isFresh: Bool
     private let pulls: Bool
@@ -27,7 +27,9 @@ struct ProjectImageBuilder {
     ///   - pulls: whether to pull base images again.
     init(_ services: [ComposeWorkload], paths: MeshPaths, isFresh: Bool, pulls: Bool) {
         for service in services.reversed() where service.build != nil {
-            if let name = try? ImageName(parsing: service.configuration.image.name) { open[name] = service }
+            if let name = try? ContainerImageName(parsing: service.configuration.image.name) {
+                open[name] = service
+            }
         }
         names = Set(open.keys)
         store = ImageStore(paths: paths)
@@ -35,10 +37,10 @@ struct ProjectImageBuilder {
         self.pulls = pulls
     }
 
-    func buildsImage(_ name: ImageName) -> Bool { names.contains(name) }
+    func buildsImage(_ name: ContainerImageName) -> Bool { names.contains(name) }
 
     /// Builds the image `name` if it is needed. Each image is built at most once.
-    mutating func buildIfNeeded(_ name: ImageName) throws(CommandError) {
+    mutating func buildIfNeeded(_ name: ContainerImageName) throws(CommandError) {
         guard let service = open.removeValue(forKey: name),
             let order = service.build.map({ received?.withReceivedContext($0) ?? $0 }),
             isFresh || service.pulling == .builds || store.image(name) == nil
@@ -108,12 +110,12 @@ struct ProjectImageBuilder {
         return path
     }
 
-    private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
+    private typealias Bases = [String: (name: ContainerImageName, image: StoredImage?)]
 
     /// Returns the base images, keyed by their names in the Dockerfile. A base image that this project builds is built first.
     /// buildah itself fetches any base image that has no stored image in the result.
     private mutating func resolveBaseImages(
-        of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
+        of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ContainerImageName
     ) throws(CommandError) -> Bases {
         var texts = order.images
         for (written, name) in dockerfile?.images ?? [] where order.directories[name] == nil {
@@ -121,7 +123,7 @@ struct ProjectImageBuilder {
         }
         var bases: Bases = [:]
         for (word, text) in texts.sorted(by: { $0.key < $1.key }) {
-            guard let name = try? ImageName(parsing: text) else { continue }
+            guard let name = try? ContainerImageName(parsing: text) else { continue }
             try buildIfNeeded(name)
             // Don't use the stored image as the base if it has the name being built, because the image would be built on top of itself.
             let isTaken = name != own && (buildsImage(name) || !pulls && !order.pulls)

@@ -127,7 +127,9 @@ package struct DockerClient {
     /// Copies an image from docker into mesh's image store.
     ///
     /// - Parameter replaces: whether to assign `name` to the image even if it already refers to another image.
-    package func importImage(_ id: String, as name: ImageName, in store: ImageStore, replaces: Bool = false)
+    package func importImage(
+        _ id: String, as name: ContainerImageName, in store: ImageStore, replaces: Bool = false
+    )
         throws -> StoredImage
     {
         try store.paths.makeImageDirectories()

@@ -8,13 +8,13 @@ import SystemIO
 import Workloads
 
 package struct DockerImageExport {
-    package let name: ImageName
+    package let name: ContainerImageName
     /// The digest that the project runs, or nil to use whichever image currently has the name.
     package let digest: String?
     /// The tags under which docker compose looks for the image.
     package var tags: [String]
 
-    package init(name: ImageName, digest: String?, tags: [String]) {
+    package init(name: ContainerImageName, digest: String?, tags: [String]) {
         (self.name, self.digest, self.tags) = (name, digest, tags)
     }
 

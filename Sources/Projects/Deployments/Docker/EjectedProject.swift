@@ -258,12 +258,12 @@ package struct EjectedProject {
                 continue
             }
             // Each instance has its own anonymous volume, stored in the directory that holds its changes to the image.
-            let changes = paths.managedImageChangesDirectory(workload.configuration.workload)
+            let changes = paths.managedWritableLayersDirectory(of: workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
             let directories = FileBytes.entryNames(inDirectory: changes).compactMap { Int($0) }.sorted()
                 .map {
-                    MeshPaths.imageVolumeDirectory(
-                        for: target, inChangesDirectory: "\(changes)/\($0)\(program)")
+                    MeshPaths.imageDeclaredVolumeDirectory(
+                        forMountPoint: target, inChangesDirectory: "\(changes)/\($0)\(program)")
                 }
                 .filter { FileStatus($0) != nil }
             for (instance, directory) in zip(1..., directories) {
@@ -288,7 +288,9 @@ package struct EjectedProject {
     private mutating func addImage(of service: ComposeWorkload, in workload: WorkloadName)
         -> DockerImageExport?
     {
-        guard let name = try? ImageName(parsing: service.configuration.image.name) else { return nil }
+        guard let name = try? ContainerImageName(parsing: service.configuration.image.name) else {
+            return nil
+        }
         let built = plan.project.builtImageNames(of: service.service)
         let image = DockerImageExport(
             name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],

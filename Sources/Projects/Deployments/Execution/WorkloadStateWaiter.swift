@@ -93,7 +93,7 @@ struct WorkloadStateWaiter {
                 switch change {
                 case .new: nil
                 case .none where isSame: state.hasOtherFiles ? nil : "nothing changed"
-                case .live(let keys): OutcomeText.updatedInPlace(keys)
+                case .live(let keys): OutcomeText.updatedWithoutRestart(keys: keys)
                 case .none, .kept, .restart: OutcomeText("updated", json: "was changed")
                 }
             return outcomes.add(name, outcome, hosts, after: applied)
@@ -111,7 +111,7 @@ struct WorkloadStateWaiter {
                 name, state.hasOtherFiles ? running : running.followed(by: "nothing changed"),
                 on: instances.hosts)
         case .live(let keys) where keepsRunning, .kept(let keys) where keepsRunning:
-            outcomes.add(name, .updatedInPlace(keys), on: instances.hosts)
+            outcomes.add(name, .updatedWithoutRestart(keys: keys), on: instances.hosts)
         default:
             let isFresh: Bool = !formerProcesses.isEmpty && !instances.isEmpty
             outcomes.add(

@@ -39,7 +39,9 @@ package struct ProjectExport {
                 "this host may not read \(sealed.workload)",
                 fix: "run this command on a manager: see mesh hosts")
         }
-        let applied: [AppliedFilesArchive] = specs.compactMap(\.appliedSource).sorted { $0.time > $1.time }
+        let applied: [AppliedConfigArchiveReference] = specs.compactMap(\.appliedSource).sorted {
+            $0.time > $1.time
+        }
         guard let latest = applied.first else {
             throw CommandError(
                 "the files of \(project) are not stored; this happens if an earlier release applied, "

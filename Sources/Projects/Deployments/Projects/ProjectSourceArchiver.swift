@@ -109,10 +109,11 @@ package struct ProjectSourceArchiver {
         -> PendingArchive?
     {
         let store = ProjectArchiveStore(paths)
-        let standing: AppliedFilesArchive? = AppliedFilesArchive.latestByNamespace(
-            in: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
-        ).values.max { $0.time < $1.time }
-        var source: AppliedFilesArchive? = standing
+        let standing: AppliedConfigArchiveReference? =
+            AppliedConfigArchiveReference.latestArchivesByNamespace(
+                in: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
+            ).values.max { $0.time < $1.time }
+        var source: AppliedConfigArchiveReference? = standing
         var packed: PendingArchive?
         do throws(CommandError) {
             guard var archive = try buildArchive() else { return nil }
@@ -129,7 +130,7 @@ package struct ProjectSourceArchiver {
             {
                 // Make the new archive's timestamp later than that of the previous `mesh apply`, even if the hosts' clocks disagree.
                 let now = WallTime(milliseconds: WallTime.current().milliseconds)
-                source = AppliedFilesArchive(
+                source = AppliedConfigArchiveReference(
                     digest: digest, host: ImageServerWorkload.localHostName(paths) ?? "",
                     time: max(now, standing.map { $0.time + .milliseconds(1) } ?? now))
             }

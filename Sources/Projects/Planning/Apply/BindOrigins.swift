@@ -61,7 +61,7 @@ struct BindOrigins {
             !$0.isEmpty && !draft.exists($0)
         }
         guard draft.openQuestions.isEmpty else { return }
-        var found: [String: Mount.Origin?] = [:]
+        var found: [String: Mount.OriginalDataLocation?] = [:]
         // Process writable mounts before read-only ones. A reading service may have run on a different host than the writing
         // service, and seen a stale directory there. Within each kind, process non-empty directories first, so that those decide
         // the home host of their volume group.
@@ -113,15 +113,15 @@ struct BindOrigins {
     private mutating func origin(
         of mount: Mount, in workload: AppliedWorkload, _ homes: inout VolumeHomeAssignments
     )
-        -> Mount.Origin?
+        -> Mount.OriginalDataLocation?
     {
         let spec: WorkloadSpec = workload.spec
         let volume: String = spec.qualifiedName(ofVolume: mount.volume)
-        var origin: Mount.Origin? = mount.origin
+        var origin: Mount.OriginalDataLocation? = mount.origin
         if let former = deployedMount(matching: mount, in: spec) {
             return former.origin?.host == here
                 ? former.origin.map { known in
-                    var moved: Mount.Origin = known
+                    var moved: Mount.OriginalDataLocation = known
                     // Switch the origin to the newly applied path only if that path has files, or the old path no longer exists.
                     // A second checkout of the project has none of the first checkout's data.
                     if hasFilesHere(mount) || !draft.exists(known.path) {

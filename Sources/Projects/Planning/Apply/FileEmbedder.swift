@@ -15,7 +15,7 @@ struct FileEmbedder {
         var result: AppliedWorkload =
             scope == .host ? withFilesEmbeddedForHost(workload) : withFilesEmbeddedForDomain(workload)
         // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
-        result.spec.pinImageDigests()
+        result.spec.pinImagesToRecordedDigests()
         result.spec.fileOrigins = embeddedFileOrigins(
             original: workload, embedded: result,
             on: scope == .host ? "" : draft.facts.domain?.localHostName ?? "")
@@ -89,7 +89,7 @@ struct FileEmbedder {
 
     /// Embeds the files of the eligible read-only mounts among `volumes` in the spec.
     ///
-    /// - Parameter generated: the names of the volumes that mesh generates (see `GeneratedVolume`). Nil if the workload was read
+    /// - Parameter generated: the names of the volumes that mesh generates (see `GeneratedVolumeNaming`). Nil if the workload was read
     ///   from a deployment order, in which case the volumes' files are already on disk.
     private func embedFiles(
         _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ room: inout Int
@@ -98,14 +98,17 @@ struct FileEmbedder {
             switch volume.source {
             case .memory: continue
             case .named(let name):
-                guard volume.isReadOnly, generated?.contains(name) ?? GeneratedVolume.isGeneratedName(name)
+                guard volume.isReadOnly,
+                    generated?.contains(name) ?? GeneratedVolumeNaming.isGeneratedName(name)
                 else {
                     continue
                 }
                 let title: String = spec.qualifiedName(ofVolume: name)
                 let found: [EmbeddedFile] = draft.filesAnswer(
                     generated == nil ? .storedVolume(title) : .generatedVolume(title))
-                guard GeneratedVolume.isGenerated(name, with: found), reserveSpace(found, from: &room) else {
+                guard GeneratedVolumeNaming.isGeneratedVolume(named: name, files: found),
+                    reserveSpace(found, from: &room)
+                else {
                     continue
                 }
                 spec.files += found.filter { !spec.files.contains($0) }
@@ -123,7 +126,7 @@ struct FileEmbedder {
                     spec.paths.append(stated?.path ?? whole)
                     continue
                 }
-                file.name = GeneratedVolume.volumeName(forFile: whole)
+                file.name = GeneratedVolumeNaming.volumeName(forFile: whole)
                 spec.mounts.removeAll { $0 == stated }
                 volumes[index].source = .named(file.name)
                 spec.files.append(file)

@@ -55,14 +55,14 @@ struct InstanceAddressChoice {
             return
         }
         workload.spec.addressing = .own(
-            salt: book?.collisionFreeSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
+            salt: book?.chooseInstanceAddressSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
         // Allow only a server to call its own name. For any other workload, such a call rule would make the name resolve to the
         // workload's other instances, as it does for `mesh run` (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
-        let calls: [WorkloadConfiguration.CallRule] = workload.configuration.calls
-        let own: [WorkloadConfiguration.CallRule] = (workload.compose?.ownCalls ?? []).filter {
+        let calls: [WorkloadConfiguration.OutboundAccessRule] = workload.configuration.calls
+        let own: [WorkloadConfiguration.OutboundAccessRule] = (workload.compose?.ownCalls ?? []).filter {
             !calls.contains($0)
         }
         if calls.count + own.count <= Limits.configurationListMaximum { workload.configuration.calls += own }

@@ -24,7 +24,7 @@ package struct NetworkLinks {
     /// - Returns: the members that may call the workload, each with a shared network.
     @discardableResult
     package func addNetworkRules(
-        _ configuration: inout WorkloadConfiguration, in networks: [NetworkMembership]
+        _ configuration: inout WorkloadConfiguration, in networks: [ComposeNetworkMembership]
     )
         throws(PlanRefusal) -> [(WorkloadName, String)]
     {
@@ -38,7 +38,7 @@ package struct NetworkLinks {
         var callers: [(WorkloadName, String)] = []
         for member in members {
             let isSibling: Bool = member.workload.namespace == own.namespace
-            let shared: [NetworkMembership] = member.networks.filter { theirs in
+            let shared: [ComposeNetworkMembership] = member.networks.filter { theirs in
                 networks.contains { isSibling ? $0.network == theirs.network : theirs.sharesNetwork($0) }
             }
             guard let theirs = shared.first, let ours = networks.first else { continue }
@@ -82,7 +82,7 @@ package struct NetworkLinks {
                 namespaces.contains($0.workload.namespace) && !excluded.contains($0.workload)
             })
         for index in workloads.indices {
-            let networks: [NetworkMembership] = workloads[index].spec.networks
+            let networks: [ComposeNetworkMembership] = workloads[index].spec.networks
             try siblings.addNetworkRules(&workloads[index].configuration, in: networks)
         }
         try links.addOrders(for: siblings.members.map(\.workload), draft)

@@ -50,9 +50,9 @@ struct PortPublishing {
         guard way != .direct else { return [workload] }
         var inner = workload
         inner.configuration.publish.removeAll { $0.callee == nil }
-        inner.configuration.allowCalls(from: name.portRelay, for: published)
+        inner.configuration.allowCallsToPublishedPorts(from: name.portRelay, publications: published)
         if way == .gateway {
-            inner.configuration.allowCalls(from: .gateway, for: published)
+            inner.configuration.allowCallsToPublishedPorts(from: .gateway, publications: published)
             inner.spec.published = published
         }
         return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
@@ -116,7 +116,7 @@ struct PortPublishing {
             let way = PortForwardingTarget(
                 port: ServicePort(port, publication.port.protocol), callee: name, target: publication.target)
             portRelay.command.append(way.commandArgument)
-            let call = WorkloadConfiguration.CallRule(target: name, port: publication.target)
+            let call = WorkloadConfiguration.OutboundAccessRule(target: name, port: publication.target)
             if !portRelay.calls.contains(call) { portRelay.calls.append(call) }
         }
         return AppliedWorkload(portRelay, source: workload.spec.source, directory: "/")

@@ -267,8 +267,8 @@ struct ProjectPlanner {
 
     /// Returns whether an orphaned service holds a port or site address that one of the applied workloads needs.
     private func hasAddressConflict(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
-        func claims(_ sites: [Site], _ lines: [PortPublication]) -> [IngressClaim] {
-            lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.addressClaim) }
+        func claims(_ sites: [WebsiteConfiguration], _ lines: [PortPublication]) -> [PortOrSiteClaim] {
+            lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.claimOnSiteAddress) }
         }
         let wanted = Set(workloads.flatMap { claims($0.spec.placement.sites, $0.configuration.publish) })
         return [orphan, orphan.portRelay].compactMap(currentSpec).contains { spec in

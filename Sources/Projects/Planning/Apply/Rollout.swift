@@ -140,7 +140,9 @@ struct Rollout {
                     spec = try EmbeddedFileRefresher(draft, scope, checkout: nil).specWithRefreshedFiles(spec)
                 }
             }
-            if current.isStopped { spec.updateClaimTimes(after: spec, wasStopped: true, at: claimTime) }
+            if current.isStopped {
+                spec.updateIngressClaimTimes(after: spec, wasStopped: true, at: claimTime)
+            }
             steps.append(makeStep(to: spec, .none, currentOrder: current, in: scope))
         }
     }
@@ -224,7 +226,7 @@ struct Rollout {
         if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
             workload.spec.job.isDeclared = false
         }
-        workload.spec.updateClaimTimes(after: old, wasStopped: wasStopped, at: claimTime)
+        workload.spec.updateIngressClaimTimes(after: old, wasStopped: wasStopped, at: claimTime)
         if let old {
             workload.spec.filesGeneration =
                 old.filesGeneration + (options.recreated.contains(old.workload) ? 1 : 0)
@@ -305,7 +307,7 @@ struct Rollout {
             }
             guard isStored else { return nil }
             old.statedLaunchVersion = old.launchVersion
-            old.pinImageDigests()
+            old.pinImagesToRecordedDigests()
         }
         return .run(old, isStopped: false, turn: step.turn)
     }

@@ -31,7 +31,7 @@ extension AppliedWorkload {
         else { return volume }
         switch (volume.source, old.source) {
         case (.named(let name), .named(let oldName))
-        where [name, oldName].allSatisfy(GeneratedVolume.isGeneratedFileName):
+        where [name, oldName].allSatisfy(GeneratedVolumeNaming.isSingleFileVolumeName):
             guard let index = spec.files.firstIndex(where: { $0.name == name }),
                 let file = standing.files.first(where: { $0.name == oldName }),
                 file.content == spec.files[index].content, file.mode & 0o755 == spec.files[index].mode & 0o755

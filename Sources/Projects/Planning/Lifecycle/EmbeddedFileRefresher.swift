@@ -22,7 +22,7 @@ struct EmbeddedFileRefresher {
 
     func specWithRefreshedFiles(_ applied: WorkloadSpec) throws(PlanRefusal) -> WorkloadSpec {
         if scope == .domain, applied.composeOrigin == nil, applied.fileOrigins.isEmpty,
-            applied.files.contains(where: { GeneratedVolume.isGeneratedFileName($0.name) })
+            applied.files.contains(where: { GeneratedVolumeNaming.isSingleFileVolumeName($0.name) })
         {
             draft.plan.notes.append(
                 "warning: \(applied.workload) keeps the mounted files that an earlier release has applied; "

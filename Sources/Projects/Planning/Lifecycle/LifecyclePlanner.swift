@@ -301,7 +301,7 @@ struct LifecyclePlanner {
                     isStopped || part == name
                 else { continue }
                 if isStopped {
-                    spec.updateClaimTimes(
+                    spec.updateIngressClaimTimes(
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
                 if options.followsCompose, part == name {

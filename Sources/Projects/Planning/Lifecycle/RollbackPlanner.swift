@@ -55,7 +55,7 @@ struct RollbackPlanner {
         guard scope == .domain, let domain = draft.facts.domain, let first = versions.first?.earlier else {
             return versions.map { earlier, later in
                 var spec: WorkloadSpec = earlier
-                spec.inheritMountRoles(from: later)
+                spec.copyMissingMountRoles(fromNewerSpec: later)
                 return spec
             }
         }

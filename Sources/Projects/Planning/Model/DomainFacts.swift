@@ -95,6 +95,6 @@ package struct ScopeFacts {
         if includesJobs { return true }
         guard !spec.job.isDeclared else { return false }
         return hasFailed || !spec.published.isEmpty
-            || spec.decodedConfiguration?.looksLikeServer(spec.placement) == true
+            || spec.decodedConfiguration?.hasHealthChecksPortsOrSites(placement: spec.placement) == true
     }
 }

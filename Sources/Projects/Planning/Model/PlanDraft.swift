@@ -144,7 +144,7 @@ final class PlanDraft {
     func salted(_ given: WorkloadSpec) -> WorkloadSpec {
         guard given.saltLine.isEmpty, !IdentityPattern.meshOwn.matches(given.workload) else { return given }
         var spec: WorkloadSpec = given
-        spec.addSalt(Array(derivePseudorandomBytes().prefix(16)))
+        spec.appendSaltToConfiguration(Array(derivePseudorandomBytes().prefix(16)))
         return spec
     }
 

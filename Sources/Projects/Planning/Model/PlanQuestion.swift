@@ -42,7 +42,7 @@ package enum PlanQuestion: Hashable {
     /// which stored only the text.
     case configuration(text: [UInt8], source: String)
     /// Whether the image store has the image with this digest; answered by `flag`.
-    case hasImage(ImageName, digest: String)
+    case hasImage(ContainerImageName, digest: String)
     /// Whether a program that has just started keeps running; answered by `flag` within seconds.
     case lasts(WorkloadName, OrderScope)
     /// Whether this host is in contact with enough other hosts to know the domain's workloads; answered by `flag`.

@@ -276,7 +276,7 @@ struct RunPlanner {
     private func withUniqueFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
         var workload: AppliedWorkload = given
         for (index, file) in given.spec.files.enumerated() {
-            let own: String = GeneratedVolume.volumeName(forFile: draft.derivePseudorandomBytes().hex)
+            let own: String = GeneratedVolumeNaming.volumeName(forFile: draft.derivePseudorandomBytes().hex)
             workload.spec.files[index].name = own
             for (number, volume) in given.configuration.image.volumes.enumerated()
             where volume.source == .named(file.name) {

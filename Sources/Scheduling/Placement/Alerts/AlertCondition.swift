@@ -100,7 +100,8 @@ package struct HostAlertReport: Hashable, Sendable {
     package init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 2), let revision = fields[0]?.asCounter
         else { return nil }
-        self.init(revision: revision, troubles: fields.parsableElements(1, as: AlertCondition.init))
+        self.init(
+            revision: revision, troubles: fields.arrayElementsSkippingInvalid(1, as: AlertCondition.init))
     }
 }
 

@@ -209,9 +209,9 @@ package struct AlertLedger: Hashable, Sendable {
 
     init(_ item: CBOR?) {
         guard let fields = try? CBORFields(array: item, atLeast: 3) else { return }
-        incidents = fields.parsableElements(0, as: AlertIncident.init)
-        seen = fields.parsableMapEntries(1, as: \.asCounter)
-        duties = fields.parsableMapEntries(2) { duty in
+        incidents = fields.arrayElementsSkippingInvalid(0, as: AlertIncident.init)
+        seen = fields.mapEntriesSkippingInvalid(1, as: \.asCounter)
+        duties = fields.mapEntriesSkippingInvalid(2) { duty in
             guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
@@ -236,7 +236,7 @@ extension AlertIncident {
         self.init(origin: origin, number: number, trouble, since: since)
         end = WallTime(fields[4])
         suspectedRunnerStart = fields[5]?.asCounter
-        told = fields.parsableMapEntries(6, as: \.asCounter)
+        told = fields.mapEntriesSkippingInvalid(6, as: \.asCounter)
     }
 }
 

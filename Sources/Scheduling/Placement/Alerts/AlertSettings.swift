@@ -66,10 +66,10 @@ package struct AlertReceiver: Hashable, Sendable {
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item, atLeast: 6) else { return nil }
         try? self.init(fields.enumCase(0), fields.text(1))
-        recipients = fields.parsableElements(2, as: \.asText)
-        options = fields.parsableMapEntries(3, as: \.asText)
-        kinds = fields.parsableElements(4, as: \.asText)
-        names = fields.parsableElements(5, as: \.asText)
+        recipients = fields.arrayElementsSkippingInvalid(2, as: \.asText)
+        options = fields.mapEntriesSkippingInvalid(3, as: \.asText)
+        kinds = fields.arrayElementsSkippingInvalid(4, as: \.asText)
+        names = fields.arrayElementsSkippingInvalid(5, as: \.asText)
     }
 }
 
@@ -93,7 +93,7 @@ package struct AlertSettings: Hashable, Sendable {
             let time = WallTime(fields[0])
         else { return nil }
         self.time = time
-        receivers = fields.parsableElements(1, as: AlertReceiver.init)
+        receivers = fields.arrayElementsSkippingInvalid(1, as: AlertReceiver.init)
     }
 }
 

@@ -34,10 +34,10 @@ package struct AlertStatus: Hashable, Sendable {
         ledger = AlertLedger(fields[0])
         revision = fields[1]?.asCounter ?? 0
         settingsTime = time
-        senders = fields.parsableElements(3, as: \.asText)
-        behind = fields.parsableElements(4, as: \.asText)
-        troubles = fields.parsableElements(5, as: AlertCondition.init)
-        failures = fields.parsableMapEntries(6, as: \.asText)
+        senders = fields.arrayElementsSkippingInvalid(3, as: \.asText)
+        behind = fields.arrayElementsSkippingInvalid(4, as: \.asText)
+        troubles = fields.arrayElementsSkippingInvalid(5, as: AlertCondition.init)
+        failures = fields.mapEntriesSkippingInvalid(6, as: \.asText)
     }
 }
 

@@ -78,7 +78,7 @@ extension HistoryEntry {
             text = try fields.text(6)
             output = try fields.text(7)
         } catch { return nil }
-        details = fields.parsableMapEntries(8, as: \.asText)
+        details = fields.mapEntriesSkippingInvalid(8, as: \.asText)
     }
 }
 

@@ -75,7 +75,7 @@ package struct HistoryPage: Hashable, Sendable {
         guard bytes.count <= Limits.sharedPageBytesMaximum,
             let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4)
         else { return nil }
-        entries = fields.parsableElements(0, as: HistoryEntry.init)
+        entries = fields.arrayElementsSkippingInvalid(0, as: HistoryEntry.init)
         guard entries.count == fields[0]?.asArray?.count ?? 0 else { return nil }
         writer = fields[1]?.asCounter ?? 0
         readers = fields[2]?.asCounter ?? 0

@@ -33,7 +33,7 @@ package struct LeaseAssessment: Sendable {
     ///   - living: the lease status that each responding host reports.
     ///   - off: the hosts that an operator has declared powered off.
     package init(
-        _ origin: TakeoverLeaseIdentity, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
+        _ origin: TakeoverLeaseID, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
     ) {
         let statuses = living.filter { $0.value.record.origin == origin }
         let records = statuses.values.map(\.record)

@@ -39,12 +39,12 @@ package struct LeaseVoters: Hashable, Sendable {
 
 /// A host's durable state of one lease.
 package struct LeaseRecord: Hashable, Sendable {
-    package let origin: TakeoverLeaseIdentity
+    package let origin: TakeoverLeaseID
     /// The last lease term (holder and epoch) that this host has voted for.
     package var promise = LeaseTerm.none
     package var voters: LeaseVoters
 
-    package init(_ origin: TakeoverLeaseIdentity) {
+    package init(_ origin: TakeoverLeaseID) {
         self.origin = origin
         voters = LeaseVoters(hosts: [origin.host])
     }
@@ -77,7 +77,7 @@ package struct LeaseMessage: Hashable, Sendable {
 
     package var kind: Kind
     package var sender: String
-    package var origin: TakeoverLeaseIdentity
+    package var origin: TakeoverLeaseID
     package var term: LeaseTerm
     /// The newest set of voters that the sender knows.
     package var voters: LeaseVoters
@@ -114,7 +114,7 @@ extension LeaseRecord {
 
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "lease")
-        origin = try TakeoverLeaseIdentity(fields.item(0))
+        origin = try TakeoverLeaseID(fields.item(0))
         promise = try LeaseTerm(fields.item(1))
         voters = try LeaseVoters(fields.item(2))
     }
@@ -142,7 +142,7 @@ extension LeaseMessage {
     package init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "message of a lease")
         try self.init(
-            kind: fields.enumCase(0), sender: fields.text(1), origin: TakeoverLeaseIdentity(fields.item(2)),
+            kind: fields.enumCase(0), sender: fields.text(1), origin: TakeoverLeaseID(fields.item(2)),
             term: LeaseTerm(fields.item(3)), voters: LeaseVoters(fields.item(4)), run: fields.unsigned(5),
             time: MonotonicTime(nanoseconds: fields.unsigned(6)))
     }

@@ -50,7 +50,7 @@ extension [Slot: JobRunRecord] {
                 return .array([
                     slot.item, .unsigned(record.run), .unsigned(record.number), .text(record.host),
                     .unsigned(kind),
-                    .bitPattern(value), .unsigned(UInt64(record.failures)), record.time.item,
+                    .unsignedBitPattern(of: value), .unsigned(UInt64(record.failures)), record.time.item,
                 ])
             })
     }

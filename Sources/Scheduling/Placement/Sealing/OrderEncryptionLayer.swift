@@ -5,7 +5,7 @@
 //     [ outline with its signature, certificate, seal ]     the first two are empty if no operator key was available
 //
 //   The seal is the whole signed deployment order, encrypted. A host that can decrypt the seal (a reader) applies and stores the
-//   order, as if it had arrived in plain text. Other hosts apply the outline (`WorkloadSpec.publicOutline`), a redacted spec
+//   order, as if it had arrived in plain text. Other hosts apply the outline (`WorkloadSpec.unencryptedOutline`), a redacted spec
 //   that suffices to place the workload and open its ports.
 //
 //   The seal contains the signature, so any reader can repair a store entry without changing the deployment order. The reader

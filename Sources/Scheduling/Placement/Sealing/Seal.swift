@@ -27,7 +27,9 @@ package struct SealDecryptionKey: Sendable {
     /// Decrypts data that a `MultiRecipientEncryptor` has encrypted. Returns nil if the data is damaged or wasn't encrypted for this key.
     package func decrypt(_ bytes: [UInt8]) -> [UInt8]? {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
-            let wrapped = fields.parsableElements(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
+            let wrapped = fields.arrayElementsSkippingInvalid(2, as: \.asBytes).first(where: {
+                $0.starts(with: hint)
+            }),
             let sealer = try? X25519PublicKey(fields.bytes(0)), let number = fields[1]?.asCounter,
             let sealed = fields[3]?.asBytes,
             let key = try? pair.deriveCipher(with: sealer, context: sealer.bytes + publicKey.bytes)?
@@ -42,7 +44,9 @@ package struct SealDecryptionKey: Sendable {
     static func readerKeyHashes(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
         return Set(
-            fields.parsableElements(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
+            fields.arrayElementsSkippingInvalid(2, as: \.asBytes).map {
+                Array($0.prefix(X25519PublicKey.hintBytes))
+            })
     }
 }
 

@@ -56,7 +56,7 @@ final class LauncherFileLocator {
     /// - Returns: the socket to read the response from, or nil if no sidecar accepts the request.
     func sendPostToSidecar(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
         guard let path = instanceFilePath(MeshPaths.adminSocketName, of: process) else { return nil }
-        guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
+        guard let socket = Socket.makeConnected(to: path, isBlocking: false) else { return nil }
         let head = HTTPMessageHead.encodeRequest(
             "POST", route, fields: ["Host: mesh", "Content-Length: \(body.count)"])
         if Socket.send(head + body, to: socket, waiting: 1_000) { return socket }

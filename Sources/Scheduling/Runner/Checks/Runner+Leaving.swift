@@ -14,8 +14,8 @@ extension Runner {
     /// Signals an instance's launcher to stop. If the workload as a whole stays up, the instance's callers can move away first.
     func stopGracefully(_ slot: Slot, _ process: pid_t) {
         if shouldRemainAvailable(slot.workload) {
-            if instances.protocolLevel(of: process) >= LaunchProtocolLevel.leaving,
-                mesh_queue_signal(process, SIGTERM, LaunchProtocolLevel.leaveValue) == 0
+            if instances.protocolLevel(of: process) >= LaunchProtocolVersion.leaving,
+                mesh_queue_signal(process, SIGTERM, LaunchProtocolVersion.leaveValue) == 0
             {
                 return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
             }
@@ -49,7 +49,7 @@ extension InstanceSupervisor {
 }
 
 extension LauncherFileLocator {
-    /// Returns the launcher's `LaunchProtocolLevel`, or 0 if the launcher is of an earlier release or hasn't started yet.
+    /// Returns the launcher's `LaunchProtocolVersion`, or 0 if the launcher is of an earlier release or hasn't started yet.
     fileprivate func protocolLevel(of process: pid_t) -> UInt64 {
         guard
             let record = instanceFilePath("launch", of: process).flatMap({

@@ -20,7 +20,7 @@ struct RunningHealthCheck {
     ) throws(RunnerFailure) {
         self.slot = slot
         self.process = process
-        connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
+        connection = Socket.makeConnected(to: path, .packets, isBlocking: false) ?? -1
         guard connection >= 0 else {
             throw RunnerFailure("cannot reach the launcher to run the health check", code: errno)
         }

@@ -17,7 +17,7 @@ final class PendingProgramStop {
 
     /// Connects to the workload's init process and sends the program SIGTERM. Returns nil if the connection fails.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
-        connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
+        connection = Socket.makeConnected(to: path, .packets, isBlocking: false) ?? -1
         self.program = program
         self.process = process
         self.killAt = killAt

@@ -12,7 +12,7 @@ enum RunnerSocket {
     /// dead runner.
     static func listen(at path: String) throws(RunnerFailure) -> Int32 {
         unlink(path)
-        guard let socket = Socket.listening(at: path, backlog: 64, isBlocking: false) else {
+        guard let socket = Socket.makeListening(at: path, backlog: 64, isBlocking: false) else {
             throw RunnerFailure("cannot listen on \(path)", code: errno)
         }
         return socket
@@ -23,7 +23,7 @@ enum RunnerSocket {
 
     /// Returns the ID of the process that listens at `path`, or 0 if the ID is unknown. Returns nil if no connection can be made.
     static func listeningProcess(at path: String) -> pid_t? {
-        guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
+        guard let socket = Socket.makeConnected(to: path, isBlocking: false) else { return nil }
         defer { close(socket) }
         return Socket.peerCredentials(of: socket)?.process ?? 0
     }

@@ -22,9 +22,10 @@ enum CompiledConfigFile {
             FileBytes.read(
                 files.paths.withCurrentDomain.trustBundleFile, limit: Limits.trustBundleBytesMaximum,
                 followsLink: false) ?? []
-        let kept = files.paths.compiledConfigCachePath(content: spec.configuration, trustBundle: bundle)
+        let kept = files.paths.compiledConfigCachePath(fileContent: spec.configuration, trustBundle: bundle)
         try? FileBytes.replace(
-            MeshPaths.compiledConfigPath(cachePath: kept, beside: file), with: spec.compiled, isDurable: false
+            MeshPaths.compiledConfigSiblingPath(cachePath: kept, configPath: file), with: spec.compiled,
+            isDurable: false
         )
     }
 }

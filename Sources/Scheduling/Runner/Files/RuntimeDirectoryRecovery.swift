@@ -51,7 +51,7 @@ final class RuntimeDirectoryRecovery {
         let paths: MeshPaths = launch.files.paths
         checkAt = nil
         notice.stopWatchingAll()
-        notice.watch(paths.runnerDirectory, for: .deleted)
+        notice.watchDirectory(at: paths.runnerDirectory, for: .deleted)
         if launch.holdsLock, access(paths.runnerSocket, F_OK) == 0 { return true }
         do throws(RunnerFailure) {
             if !launch.holdsLock {

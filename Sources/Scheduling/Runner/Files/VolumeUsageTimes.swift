@@ -68,7 +68,7 @@ struct VolumeUsageTimes {
         }
         for volume in facts.volumes
         where facts.details.volumeRecord(of: volume) == nil
-            && access(paths.generatedVolumeMarkerFile(of: volume), F_OK) == 0
+            && access(paths.frozenGeneratedVolumeMarkerFile(of: volume), F_OK) == 0
         {
             facts.volumes.remove(volume)
         }

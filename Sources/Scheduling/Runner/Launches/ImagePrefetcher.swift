@@ -98,7 +98,7 @@ final class ImagePrefetcher {
 extension WorkloadSpec {
     /// Returns the stored image with the digest that the spec names or, if it names none, with this name. Returns nil if this
     /// host lacks the image.
-    func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
+    func storedImage(_ name: ContainerImageName, _ paths: MeshPaths) -> StoredImage? {
         func read(_ path: String) -> StoredImage? {
             FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {
                 try? StoredImage(canonical: $0)
@@ -115,7 +115,7 @@ extension WorkloadSpec {
         for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
         where !origin.hasVariant(forArchitecture: own) && !ImageArchitecture.canRun(origin.architecture) {
             let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
-            let title: String = (try? ImageName(parsing: name))?.shortName ?? name
+            let title: String = (try? ContainerImageName(parsing: name))?.shortName ?? name
             return "the host is \(own), but \(title) is built for \(others.joined(separator: ", "))"
         }
         return nil
@@ -128,8 +128,10 @@ extension WorkloadSpec {
             let writes = settings.volumes.contains { volume in
                 if case .memory = volume.source { false } else { !volume.isReadOnly }
             }
-            let declared = (try? ImageName(parsing: settings.name)).flatMap { storedImage($0, paths) }?
-                .volumes
+            let declared = (try? ContainerImageName(parsing: settings.name)).flatMap {
+                storedImage($0, paths)
+            }?
+            .volumes
             return writes
                 || (declared ?? []).contains { text in
                     !settings.volumes.contains {

@@ -37,7 +37,8 @@ struct LauncherSpawner {
             [program, "--config", files.configurationPath(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
         let range =
-            spec.hasPrivateAddresses ? [] : ["\(LaunchAddressRanges.variable)=\(LaunchAddressRanges.earlier)"]
+            spec.hasPrivateAddresses
+            ? [] : ["\(InstanceAddressRanges.variable)=\(InstanceAddressRanges.earlier)"]
         let merged: [String] = LauncherSpawner.mergeEnvironments([
             range, environment, spec.inheritedEnvironment, spec.environment, [number],
         ])
@@ -100,7 +101,7 @@ struct LauncherSpawner {
     /// the volumes that the image declares under another name, and deletes the other files.
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
-        let directory = "\(paths.managedImageChangesDirectory(name))/\(instanceNumber(of: name))"
+        let directory = "\(paths.managedWritableLayersDirectory(of: name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
         // Rename the directory immediately, so that the workload's next instance starts without the changes.

@@ -24,10 +24,12 @@ final class LeftoverContainerChanges {
         for namespace in FileBytes.entryNames(inDirectory: top) {
             for label in FileBytes.entryNames(inDirectory: "\(top)/\(namespace)") {
                 guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
-                let numbers = FileBytes.entryNames(inDirectory: paths.managedImageChangesDirectory(name))
-                    .compactMap {
-                        UInt32($0)
-                    }
+                let numbers = FileBytes.entryNames(
+                    inDirectory: paths.managedWritableLayersDirectory(of: name)
+                )
+                .compactMap {
+                    UInt32($0)
+                }
                 found.formUnion(numbers.map { Slot(name, $0) })
             }
         }
@@ -35,7 +37,7 @@ final class LeftoverContainerChanges {
     }
 
     /// After a reboot, keeps workloads from moving to other hosts. This applies to a workload that has both leftover file system
-    /// changes and a marker file (`localDataMarkerFile`) on this host. The reservation ends when the workload runs here, or after
+    /// changes and a marker file (`dataOutsideVolumesMarkerFile`) on this host. The reservation ends when the workload runs here, or after
     /// `Limits.claimDuration`.
     func reserveWorkloadsAfterReboot(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
@@ -46,11 +48,11 @@ final class LeftoverContainerChanges {
         placing.claimDeadline = until
         let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
             now < until && supervisor.kept[Slot(name)] == nil
-                && access(paths.localDataMarkerFile(of: name), F_OK) == 0
+                && access(paths.dataOutsideVolumesMarkerFile(of: name), F_OK) == 0
         }
         guard names != placing.facts.details.returning else { return }
         for name in placing.facts.details.returning.subtracting(names) {
-            unlink(paths.localDataMarkerFile(of: name))
+            unlink(paths.dataOutsideVolumesMarkerFile(of: name))
         }
         (placing.facts.details.returning, placing.isOutdated) = (names, true)
     }

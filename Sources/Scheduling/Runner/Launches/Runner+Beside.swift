@@ -70,7 +70,7 @@ extension Runner {
                 files.forInstance(slot.number).directory(name),
                 files.forInstance(other.number).directory(name)) == 0
         else { return false }
-        let changes = files.paths.managedImageChangesDirectory(name)
+        let changes = files.paths.managedWritableLayersDirectory(of: name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
         supervisor.moveInstance(from: slot, to: other)
         launchWatcher.moveWatches(from: slot, to: other)

@@ -197,9 +197,11 @@ extension Runner {
         var variables: [String] = [mounts.environmentEntry].compactMap { $0 }
         if spec.runsAsProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
         let host: String? = entry.placement.scope == .domain ? placing?.host : nil
-        if let own = spec.addressInfo(ofInstance: entry.isExtraInstance ? 0 : entry.slot.number, on: host) {
+        if let own = spec.instanceAddressInfo(
+            forSlot: entry.isExtraInstance ? 0 : entry.slot.number, on: host)
+        {
             variables.append(
-                "\(InstanceAddressInfo.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
+                "\(InstanceAddressAndDNSInfo.variableName)=\(String(decoding: own.encoded, as: UTF8.self))")
         }
         guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
             return variables

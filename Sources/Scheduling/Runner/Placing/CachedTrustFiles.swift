@@ -45,7 +45,7 @@ extension MeshPaths {
     /// runner is running.
     var withCurrentDomain: MeshPaths {
         var paths = self
-        if SharedDirectory.isNonRootDirectory(MeshPaths.systemNodeDirectory, reachedBy: nodeDirectory) {
+        if DirectoryOwnership.isNonRootOwnedDirectory(MeshPaths.systemNodeDirectory, sameAs: nodeDirectory) {
             paths.domain = MeshPaths.systemDomain
         }
         return paths

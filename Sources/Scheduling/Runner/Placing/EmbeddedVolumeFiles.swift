@@ -1,5 +1,5 @@
 // Writes the files embedded in a deployment order to this host's volumes. The files of a frozen volume never replace existing
-// data. A frozen volume is a user's volume whose files an earlier release embedded in the order; see `GeneratedVolume`.
+// data. A frozen volume is a user's volume whose files an earlier release embedded in the order; see `GeneratedVolumeNaming`.
 
 import Glibc
 import Identity
@@ -43,7 +43,7 @@ final class EmbeddedVolumeFiles {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in
             FileBytes.entryNames(inDirectory: "\(directory)/\(namespace)").filter(
-                GeneratedVolume.isGeneratedFileName
+                GeneratedVolumeNaming.isSingleFileVolumeName
             ).map {
                 "\(namespace)/\($0)"
             }

@@ -14,7 +14,7 @@ struct NodeZoneNotifier {
     /// again.
     mutating func sendZone(_ zone: Zone?, _ paths: MeshPaths) {
         guard told != .some(zone) else { return }
-        guard let socket = Socket.connected(to: paths.topicsSocket, isBlocking: false) else { return }
+        guard let socket = Socket.makeConnected(to: paths.topicsSocket, isBlocking: false) else { return }
         defer { close(socket) }
         if Socket.send(LengthPrefix.frame(ClientMessage.zone(zone).encoded()), to: socket) { told = zone }
     }

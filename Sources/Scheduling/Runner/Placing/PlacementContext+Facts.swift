@@ -56,9 +56,9 @@ extension PlacementContext {
     func refreshImageAvailability(of spec: WorkloadSpec) {
         facts.details.imagesOf.remove(spec.workload)
         facts.details.needsRegistry.remove(spec.workload)
-        let names: [ImageName] = spec.imageNames
-        let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
-        let isForeign = { (name: ImageName) in
+        let names: [ContainerImageName] = spec.imageNames
+        let missing: [ContainerImageName] = names.filter { spec.storedImage($0, paths) == nil }
+        let isForeign = { (name: ContainerImageName) in
             spec.imageOrigins[name.fullName]?.hasVariant(forArchitecture: ImageArchitecture.own) == true
         }
         if missing.contains(where: isForeign) {
@@ -145,7 +145,7 @@ extension PlacementContext {
     /// Returns the namespaces whose most recently applied project files are on this host.
     func namespacesWithProjectFiles(_ specs: [WorkloadSpec]) -> Set<String> {
         Set(
-            AppliedFilesArchive.latestByNamespace(in: specs).filter {
+            AppliedConfigArchiveReference.latestArchivesByNamespace(in: specs).filter {
                 access(paths.projectArchivePath($0.value.digest), F_OK) == 0
             }.keys)
     }

@@ -249,7 +249,7 @@ extension PlacementContext {
         isOutdated = true
         switch order.subject {
         case .run(let spec, let isStopped, let turn):
-            if !spec.isOutline { setCurrentJobRun(spec.jobRunID(turn: turn), of: spec.workload) }
+            if !spec.isOutline { setCurrentJobRun(spec.jobRunID(forTurn: turn), of: spec.workload) }
             refreshProjectMountStatus(of: spec)
             facts.restartsInPlace.remove(spec.workload)
             if order.restartsInPlace { facts.restartsInPlace.insert(spec.workload) }

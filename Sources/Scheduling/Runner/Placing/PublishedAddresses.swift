@@ -17,7 +17,7 @@ enum PublishedAddresses {
     }
 
     private static func isLocalAddress(_ address: IPAddress) -> Bool {
-        guard let socket = Socket.bound(to: Endpoint(address, 0), .datagrams, isBlocking: true) else {
+        guard let socket = Socket.makeBound(to: Endpoint(address, 0), .datagrams, isBlocking: true) else {
             return false
         }
         close(socket)

@@ -82,7 +82,7 @@ final class ShutdownSequence {
             guard hasEnded || until <= now else { return nil }
             if !hasEnded { kill(-process, SIGKILL) }
             let marked: [WorkloadName] = movableContainerWorkloads(supervisor).filter {
-                access(launch.files.paths.localDataMarkerFile(of: $0), F_OK) == 0
+                access(launch.files.paths.dataOutsideVolumesMarkerFile(of: $0), F_OK) == 0
             }
             for name in marked {
                 log("not moving \(name) during shutdown: it has data in its container's file system")

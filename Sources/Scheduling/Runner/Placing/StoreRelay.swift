@@ -44,7 +44,7 @@ struct StoreRelay {
     }
 
     private init?(_ path: String) {
-        runner = Socket.connected(to: path, isBlocking: false) ?? -1
+        runner = Socket.makeConnected(to: path, isBlocking: false) ?? -1
         commands = MeshServiceConnector.connect("state.mesh", port: 6379)
         events = MeshServiceConnector.connect("state.mesh", port: 6379)
         guard runner >= 0, commands >= 0, events >= 0 else {
@@ -181,7 +181,7 @@ enum MeshServiceConnector {
             errno = EHOSTUNREACH
             return -1
         }
-        return Socket.connected(to: address, isBlocking: true) { Socket.set(.noDelay, on: $0) } ?? -1
+        return Socket.makeConnected(to: address, isBlocking: true) { Socket.set(.noDelay, on: $0) } ?? -1
     }
 
     static func isSubscriptionConfirmation(_ message: RedisReplyParser.Reply, of kind: String) -> Bool {

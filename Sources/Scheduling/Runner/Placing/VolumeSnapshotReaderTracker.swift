@@ -1,5 +1,5 @@
 // Tracks instances that read frozen files instead of a volume. Frozen files are a snapshot of the volume that is embedded in a
-// deployment order (see `GeneratedVolume`).
+// deployment order (see `GeneratedVolumeNaming`).
 //
 // A workload that isn't pinned to a volume may run away from the volume's home host, and then reads the frozen files. If the real
 // volume moves to the workload's host, the workload uses the volume from its next start. A directory of frozen files is never
@@ -27,7 +27,7 @@ final class VolumeSnapshotReaderTracker {
                 volumes[entry.slot] = volume
                 guard placing.facts.volumes.remove(volume) != nil else { continue }
                 try? makePrivateDirectory(placing.paths.volumeRecordsDirectory)
-                try? FileBytes.replace(placing.paths.generatedVolumeMarkerFile(of: volume), with: [])
+                try? FileBytes.replace(placing.paths.frozenGeneratedVolumeMarkerFile(of: volume), with: [])
             }
         }
     }

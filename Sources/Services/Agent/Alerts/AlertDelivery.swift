@@ -83,7 +83,7 @@ package enum AlertDelivery {
             let found = try? ResolvedAddress.resolveAll(of: host, port: port)
         else { return false }
         return found.contains { address in
-            let socket = Socket.connected(to: address, isBlocking: true) {
+            let socket = Socket.makeConnected(to: address, isBlocking: true) {
                 Socket.setSendTimeout(milliseconds: connectSeconds * 1_000, on: $0)
             }
             if let socket { close(socket) }

@@ -38,7 +38,9 @@ package enum StateRelay {
     /// Returns a listener on all addresses, including IPv6 if available.
     private static func makeListener(onPort port: UInt16) -> Int32? {
         for address in [IPAddress(high: 0, low: 0), IPAddress(v4: 0)] {
-            let listener = Socket.listening(at: Endpoint(address, port), backlog: 1_024, isBlocking: false) {
+            let listener = Socket.makeListening(
+                at: Endpoint(address, port), backlog: 1_024, isBlocking: false
+            ) {
                 Socket.set(.reuseAddress, on: $0)
             }
             if let listener { return listener }

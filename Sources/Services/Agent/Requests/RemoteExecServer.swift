@@ -112,7 +112,7 @@ final class RemoteExecServer {
         // The spec must be for the workload that the query names, because the peer's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
             spec.workload.description == query.name, spec.decodedConfiguration?.workload == spec.workload,
-            spec.files.allSatisfy({ GeneratedVolume.isGeneratedFileName($0.name) })
+            spec.files.allSatisfy({ GeneratedVolumeNaming.isSingleFileVolumeName($0.name) })
         else { throw HostMessage.unexpected }
         sentFiles = spec.files.map { server.paths.volumeDirectory($0.name, of: spec.workload.namespace) }
         return try InheritedFile(bytes)

@@ -68,7 +68,7 @@ package final class HostLogs {
     /// starts.
     private func containerCreationTime(of workload: String) -> [UInt8] {
         guard selection.isOfCurrentFiles, let name = try? WorkloadName(argument: workload) else { return [] }
-        let changes: String = paths.managedImageChangesDirectory(name)
+        let changes: String = paths.managedWritableLayersDirectory(of: name)
         let times: [Int64] = FileBytes.entryNames(inDirectory: changes).compactMap { number in
             var status = stat()
             guard stat("\(changes)/\(number)/base", &status) == 0 else { return nil }

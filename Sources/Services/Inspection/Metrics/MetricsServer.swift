@@ -23,7 +23,7 @@ package struct MetricsServer {
         guard let found = try? ResolvedAddress.resolveAll(of: host, port: port, isNumeric: true).first else {
             throw CommandError("\"\(host)\" is not a valid IP address", fix: fix, exitCode: 64)
         }
-        let socket = Socket.listening(at: found, backlog: 16, isBlocking: false) {
+        let socket = Socket.makeListening(at: found, backlog: 16, isBlocking: false) {
             Socket.set(.reuseAddress, on: $0)
         }
         guard let socket else {

@@ -33,11 +33,11 @@ extension WorkloadConfiguration {
                 let requests = try? entry["requests"].list.map({ try RequestRule(parsing: $0.text ?? "") }),
                 let from = try? IdentityPattern(parsing: text, namespace: namespace, trustDomain: nil)
             else { return nil }
-            accepts.append(AcceptRule(from: from, ports: ports.compactMap { $0 }, requests: requests))
+            accepts.append(InboundAccessRule(from: from, ports: ports.compactMap { $0 }, requests: requests))
         }
         for entry in json["calls"].list {
             guard let text = entry.text,
-                let call = try? CallRule(parsing: text, namespace: namespace, trustDomain: nil)
+                let call = try? OutboundAccessRule(parsing: text, namespace: namespace, trustDomain: nil)
             else { return nil }
             calls.append(call)
         }
@@ -92,11 +92,11 @@ extension DecisionPreview.SidecarInputs {
     ) {
         guard let told = WorkloadConfiguration(told: configuration) else { return nil }
         let head = status["policy_head"]
-        let standing: (notAfter: WallTime, head: PolicyHead)?
+        let standing: (notAfter: WallTime, head: PolicyEpochAndHash)?
         if let end = status["certificate"]["not_after"].text.flatMap(WallTime.seconds(rfc3339:)),
             let epoch = head["epoch"].integer.flatMap({ UInt64(exactly: $0) }),
             let hash = head["hash"].text.flatMap({ [UInt8](hex: $0) }),
-            let stated = PolicyHead(epoch: epoch, hash: hash)
+            let stated = PolicyEpochAndHash(epoch: epoch, hash: hash)
         {
             standing = (WallTime(seconds: Int64(end)), stated)
         } else {

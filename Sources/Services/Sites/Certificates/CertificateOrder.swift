@@ -14,7 +14,7 @@ import Workloads
 
 package struct CertificateOrder {
     let name: String
-    let site: Site
+    let site: WebsiteConfiguration
     let directory: String
 
     /// The retry delay after each consecutive failure, in seconds. Let's Encrypt permits five failures per name per hour, and
@@ -24,7 +24,7 @@ package struct CertificateOrder {
 
     package init?(_ name: String, in plan: SitePlan) {
         guard let site = plan.byName[name]?.first?.site,
-            case .acme(let directory) = site.certificateSource(forName: name)
+            case .acme(let directory) = site.tlsCertificateSource(forHostName: name)
         else { return nil }
         self.name = name
         self.site = site

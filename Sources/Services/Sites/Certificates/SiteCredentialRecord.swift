@@ -59,8 +59,8 @@ package struct SiteCredentialRecord: Equatable {
     /// versions may append entries.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
-        let texts = fields.parsableElements(0, as: \.asText)
-        let numbers = fields.parsableElements(1, as: \.asUnsigned)
+        let texts = fields.arrayElementsSkippingInvalid(0, as: \.asText)
+        let numbers = fields.arrayElementsSkippingInvalid(1, as: \.asUnsigned)
         guard texts.count >= 8, numbers.count >= 6, let kind = Kind(rawValue: texts[0]), numbers[0] < 1 << 62,
             numbers[1...5].allSatisfy({ $0 < 1 << 40 })
         else { return nil }

@@ -11,7 +11,7 @@ struct CaddyRoute {
     private static let userHeader = "X-Forwarded-User"
 
     private let route: SitePlan.Route
-    private var site: Site { route.site }
+    private var site: WebsiteConfiguration { route.site }
 
     private let keepsStreams: Bool
 
@@ -70,7 +70,7 @@ struct CaddyRoute {
     /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. Rolling out a new version of the
     /// workload then loses no requests, because a rollout never drops new connections.
     private func reverseProxyHandler(
-        to call: WorkloadConfiguration.CallRule, keepsAlive: Bool? = nil, versions: [String] = []
+        to call: WorkloadConfiguration.OutboundAccessRule, keepsAlive: Bool? = nil, versions: [String] = []
     )
         -> JSON
     {

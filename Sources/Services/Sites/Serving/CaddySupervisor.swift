@@ -114,7 +114,7 @@ struct CaddySupervisor {
     private func bindError(to port: ServicePort) -> ConfigurationError? {
         let what = "cannot open port \(port)"
         let isTCP = port.protocol == .tcp
-        let trial = Socket.bound(
+        let trial = Socket.makeBound(
             to: Endpoint(IPAddress(v4: 0), port.port), isTCP ? .stream : .datagrams, isBlocking: true
         ) {
             if isTCP { Socket.set(.reuseAddress, on: $0) }

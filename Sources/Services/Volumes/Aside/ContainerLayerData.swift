@@ -41,7 +41,7 @@ package struct ContainerLayerData: Equatable {
 
     private static func dataOutsideVolumes(of name: WorkloadName, _ paths: MeshPaths) -> [ContainerLayerData]
     {
-        let changes: String = paths.managedImageChangesDirectory(name)
+        let changes: String = paths.managedWritableLayersDirectory(of: name)
         let found: [(directory: String, bytes: Int)] = FileBytes.entryNames(inDirectory: changes).sorted()
             .flatMap {
                 number in
@@ -107,9 +107,9 @@ package struct ContainerLayerData: Equatable {
         let paths: MeshPaths = .current()
         for name in StoredOrders.specs(in: paths).keys {
             if movable.contains(name.description), !dataOutsideVolumes(of: name, paths).isEmpty {
-                try? FileBytes.replace(paths.localDataMarkerFile(of: name), with: [])
+                try? FileBytes.replace(paths.dataOutsideVolumesMarkerFile(of: name), with: [])
             } else {
-                unlink(paths.localDataMarkerFile(of: name))
+                unlink(paths.dataOutsideVolumesMarkerFile(of: name))
             }
         }
         exit(0)

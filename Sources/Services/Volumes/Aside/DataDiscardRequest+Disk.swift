@@ -72,7 +72,7 @@ extension DataDiscardRequest {
             try volume.setAside(paths)
         }
         for name in owners where removesImageVolumes {
-            let changes: String = paths.managedImageChangesDirectory(name)
+            let changes: String = paths.managedWritableLayersDirectory(of: name)
             let parents: [String] = FileBytes.entryNames(inDirectory: changes).flatMap {
                 ContainerLayerData.writableLayers(in: "\(changes)/\($0)")
             }

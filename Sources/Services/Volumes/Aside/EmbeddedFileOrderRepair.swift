@@ -1,5 +1,5 @@
 // Repairs deployment orders from earlier releases that embed a frozen copy of a volume's files, taken when the order was applied
-// (see `GeneratedVolume`).
+// (see `GeneratedVolumeNaming`).
 //
 // Theory of operation
 //
@@ -109,10 +109,10 @@ package enum EmbeddedFileOrderRepair {
     /// program reads them.
     package static func setAsideFrozenDirectories(_ paths: MeshPaths) throws {
         for volume in ManagedVolume.all(in: paths)
-        where FileStatus(paths.generatedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
+        where FileStatus(paths.frozenGeneratedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
             guard VolumeRecords(paths: paths).record(of: volume.qualifiedName) == nil,
                 VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true).launches.isEmpty,
-                FileStatus(paths.generatedVolumeMarkerFile(of: volume.qualifiedName)) != nil
+                FileStatus(paths.frozenGeneratedVolumeMarkerFile(of: volume.qualifiedName)) != nil
             else { continue }
             try volume.setAside(paths)
         }

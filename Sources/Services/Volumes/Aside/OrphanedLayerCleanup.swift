@@ -73,7 +73,8 @@ package enum OrphanedLayerCleanup {
         // Skip symbolic links, which point to volumes that have since been given a name (`InheritedImageVolumes`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredVolumePaths.first {
-                MeshPaths.imageVolumeDirectory(for: $0, inChangesDirectory: changes) == directory
+                MeshPaths.imageDeclaredVolumeDirectory(forMountPoint: $0, inChangesDirectory: changes)
+                    == directory
             }
             let name = ComposeWorkload.ImageVolume(
                 owner: owner, target: target ?? String(directory.suffix(16))

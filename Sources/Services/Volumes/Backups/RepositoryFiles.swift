@@ -31,7 +31,7 @@ struct RepositoryDirectory: RepositoryFiles {
     /// Returns the names of the complete files in `subdirectory`, which restic names by their hashes.
     func names(in subdirectory: String) -> [String] {
         FileBytes.entryNames(inDirectory: "\(path)/\(subdirectory)").filter {
-            ImageName.isDigest("sha256:" + $0)
+            ContainerImageName.isDigest("sha256:" + $0)
         }
     }
 
@@ -78,7 +78,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
     func keyFileNames() throws -> [String] {
         let names =
             JSON(parsing: try sendRequest(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
-        return names.filter { ImageName.isDigest("sha256:" + $0) }
+        return names.filter { ContainerImageName.isDigest("sha256:" + $0) }
     }
 
     func setAside(key name: String) throws { _ = try sendRequest(.delete, "keys/" + name) }

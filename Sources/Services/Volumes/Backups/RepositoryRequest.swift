@@ -64,7 +64,7 @@ struct RepositoryRequest: Equatable {
         if parts == ["config"] { return .file(kind) }
         guard kinds.contains(kind) else { return nil }
         if parts.count == 1 { return .list(kind: kind) }
-        guard parts.count == 2, ImageName.isDigest("sha256:" + parts[1]) else { return nil }
+        guard parts.count == 2, ContainerImageName.isDigest("sha256:" + parts[1]) else { return nil }
         return .file(kind == "data" ? "data/\(parts[1].prefix(2))/\(parts[1])" : "\(kind)/\(parts[1])")
     }
 }

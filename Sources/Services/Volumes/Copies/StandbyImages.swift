@@ -23,13 +23,14 @@ package enum StandbyImages {
     }
 
     /// Returns the images that the spec pins by digest and that this host lacks.
-    static func missingImages(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
+    static func missingImages(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ContainerImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)
-        return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
-            name in
-            spec.images[name].map { store.image(name, digest: $0) == nil } ?? false
-        }
+        return (compiled?.configuration.images ?? []).compactMap { try? ContainerImageName(parsing: $0.name) }
+            .filter {
+                name in
+                spec.images[name].map { store.image(name, digest: $0) == nil } ?? false
+            }
     }
 
     package static func fetchImages(_ selection: Selection = .all, for spec: WorkloadSpec, _ paths: MeshPaths)

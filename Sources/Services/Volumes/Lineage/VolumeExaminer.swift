@@ -301,7 +301,7 @@ package struct VolumeExaminer {
     {
         var gate = VolumeStartCheck(
             sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
-        let first: Mount.Origin? = mount(of: volume)?.origin
+        let first: Mount.OriginalDataLocation? = mount(of: volume)?.origin
         gate.wasHere =
             VolumeRecords(paths: paths).record(of: volume.qualifiedName).map {
                 !isStandaloneHost || $0.backups.time > 0

@@ -19,10 +19,10 @@ package enum ImageDeclaredVolumes {
         _ volume: ManagedVolume, at target: String, of owner: WorkloadName, program: String = "",
         isInUse: Bool, _ paths: MeshPaths
     ) throws(CommandError) {
-        let changes = paths.managedImageChangesDirectory(owner)
+        let changes = paths.managedWritableLayersDirectory(of: owner)
         let former = FileBytes.entryNames(inDirectory: changes).sorted().map {
-            MeshPaths.imageVolumeDirectory(
-                for: target,
+            MeshPaths.imageDeclaredVolumeDirectory(
+                forMountPoint: target,
                 inChangesDirectory: "\(changes)/\($0)" + (program.isEmpty ? "" : "/programs/\(program)"))
         }
         .first { FileStatus($0, followsLink: false)?.isDirectory == true }

@@ -67,8 +67,9 @@ package enum ProjectFileChecks {
         }
     }
 
-    private static func latestSources(_ specs: [WorkloadSpec]) -> [(key: String, value: AppliedFilesArchive)]
-    {
-        AppliedFilesArchive.latestByNamespace(in: specs).sorted { $0.key < $1.key }
+    private static func latestSources(_ specs: [WorkloadSpec]) -> [(
+        key: String, value: AppliedConfigArchiveReference
+    )] {
+        AppliedConfigArchiveReference.latestArchivesByNamespace(in: specs).sorted { $0.key < $1.key }
     }
 }

@@ -25,7 +25,7 @@ final class HTTPProcess: HTTPChannelDelegate {
         signal(SIGTERM, SIG_IGN)
         mesh_set_parent_death_signal(0)
         mesh_tune_allocator()
-        _ = mesh_close_range(UInt32(HTTPProcessInterface.channelDescriptor) + 1, .max)
+        _ = mesh_close_range(UInt32(HTTPProcessConstants.channelDescriptor) + 1, .max)
         MultiThreadedEventLoopGroup.withCurrentThreadAsEventLoop { loop in
             do throws(SystemError) {
                 let process = try HTTPProcess(SocketEventDispatcher(eventLoop: loop))
@@ -38,7 +38,7 @@ final class HTTPProcess: HTTPChannelDelegate {
                 var output = ByteBuffer()
                 HTTPProcessFrame.message(HTTPProcessReport.failed("\(error)").encoded).write(to: &output)
                 _ = output.withUnsafeReadableBytes {
-                    write(HTTPProcessInterface.channelDescriptor, $0.baseAddress, $0.count)
+                    write(HTTPProcessConstants.channelDescriptor, $0.baseAddress, $0.count)
                 }
                 _exit(125)
             }
@@ -50,7 +50,7 @@ final class HTTPProcess: HTTPChannelDelegate {
         self.events = events
         idleMemory = IdleMemoryReleaser(eventLoop: events.eventLoop)
         channel = try HTTPProcessChannel(
-            HTTPProcessInterface.channelDescriptor, events: events, delegate: self)
+            HTTPProcessConstants.channelDescriptor, events: events, delegate: self)
         worker = HTTPWorker(channel, at: .current())
     }
 

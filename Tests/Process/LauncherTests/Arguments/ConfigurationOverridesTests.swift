@@ -58,11 +58,11 @@ struct ConfigurationOverridesTests {
         let from = IdentityPattern(namespace: .exactly("shop"), name: .exactly("client"))
         let file = try file {
             $0.serves = [ServicePort(80, .tcp), ServicePort(81, .tcp)]
-            $0.accepts = [WorkloadConfiguration.AcceptRule(from: from, ports: [80])]
+            $0.accepts = [WorkloadConfiguration.InboundAccessRule(from: from, ports: [80])]
         }
         let merged = try overrides("--accept=client:81")
             .mergedConfiguration(over: file, command: [], nameSuffix: "abc123")
-        #expect(merged.accepts == [WorkloadConfiguration.AcceptRule(from: from, ports: [81])])
+        #expect(merged.accepts == [WorkloadConfiguration.InboundAccessRule(from: from, ports: [81])])
     }
 
     @Test(

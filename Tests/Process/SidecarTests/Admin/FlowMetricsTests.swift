@@ -53,7 +53,7 @@ struct FlowMetricsTests {
             time: WallTime(milliseconds: 0), event: event, flow: nil, direction: .outbound,
             port: ServicePort(80, .tcp), source: .init(identity: "own", version: "1", endpoint: nil),
             destination: .init(identity: peer, version: "1", endpoint: nil), isAllowed: true, rule: "",
-            head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 0, count: 32))!, decisionEpoch: 1,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 0, count: 32))!, decisionEpoch: 1,
             bytesSent: sent, bytesReceived: received, durationMilliseconds: 0, reason: reason)
     }
 }

@@ -31,7 +31,7 @@ import Transport
 
     @Test("a policy change counts every flow that it cut, and lists them up to a limit")
     func change() throws {
-        let head = try #require(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32)))
+        let head = try #require(PolicyEpochAndHash(epoch: 1, hash: [UInt8](repeating: 1, count: 32)))
         var change = PolicyChangeReport(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))
         for number in 0...Limits.policyChangeFlowsMaximum {
             let flow = FlowID([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 16))

@@ -100,7 +100,7 @@ struct RecordFileTests {
         try withDirectory { directory in
             let path = directory + "/r.jsonl"
             var file = FlowRecordFileAppender(path: path, fileBytes: 4_000)
-            let removal = RecordRemovalSummary(
+            let removal = RemovedFlowRecordsSummary(
                 workload: "a/b", instances: 3, bytes: 12, until: WallTime(milliseconds: 0))
             var signer = FlowLogSigner(
                 instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
@@ -152,7 +152,7 @@ struct RecordFileTests {
                 identity: "spiffe://a/ns/b/w/d", version: "2",
                 endpoint: Endpoint(IPAddress(v4: 0xC612_0101), 80)),
             isAllowed: true, rule: "calls[0] b/d",
-            head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
             decisionEpoch: 3, bytesSent: bytes, bytesReceived: 0, durationMilliseconds: 5, reason: nil)
     }
 

@@ -38,7 +38,9 @@ struct RecordSweeperTests {
                 .sorted()
         }
 
-        func sweeper(_ bound: RecordRetention = RecordRetention()) throws -> FlowRecordSweeper {
+        func sweeper(_ bound: FlowRecordRetentionLimits = FlowRecordRetentionLimits()) throws
+            -> FlowRecordSweeper
+        {
             FlowRecordSweeper(
                 paths: paths, workload: try WorkloadName(namespace: "a", name: "web"),
                 instance: RecordSweeperTests.own, bound: bound)
@@ -81,14 +83,14 @@ struct RecordSweeperTests {
     func bounds() throws {
         let place = Place()
         for number in 0..<4 { try place.write("a/web/\(number).jsonl", kibibytes: 400, age: number) }
-        var sweeper = try place.sweeper(RecordRetention(bytes: 1 << 20))
+        var sweeper = try place.sweeper(FlowRecordRetentionLimits(bytes: 1 << 20))
         #expect(sweeper.deleteExpiredRecords(isUrgent: false, at: Now.current()).first?.instances == 2)
         #expect(place.names("a/web") == ["0.jsonl", "1.jsonl", "kept"])
         try place.write("a/web/2.jsonl", kibibytes: 400, age: 2)
         unlink("\(place.directory)/records/.swept")
         var other = FlowRecordSweeper(
             paths: place.paths, workload: try WorkloadName(namespace: "a", name: "db"),
-            instance: RecordSweeperTests.own, bound: RecordRetention())
+            instance: RecordSweeperTests.own, bound: FlowRecordRetentionLimits())
         #expect(other.deleteExpiredRecords(isUrgent: false, at: Now.current()).map(\.workload) == ["a/web"])
         #expect(place.names("a/web") == ["0.jsonl", "1.jsonl", "kept"])
     }

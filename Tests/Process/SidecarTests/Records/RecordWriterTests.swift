@@ -217,7 +217,7 @@ private final class Bench {
             source: .init(identity: "spiffe://bench/ns/b/w/c", version: "1", endpoint: nil),
             destination: .init(identity: "spiffe://bench/ns/b/w/d", version: "2", endpoint: nil),
             isAllowed: true, rule: "calls[0] b/d",
-            head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
             decisionEpoch: 3, bytesSent: bytes, bytesReceived: 0, durationMilliseconds: 5, reason: nil)
     }
 }

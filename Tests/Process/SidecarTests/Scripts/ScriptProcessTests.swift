@@ -23,9 +23,9 @@ struct ScriptProcessTests {
             var actions = posix_spawn_file_actions_t()
             posix_spawn_file_actions_init(&actions)
             defer { posix_spawn_file_actions_destroy(&actions) }
-            posix_spawn_file_actions_adddup2(&actions, source, ScriptProcessInterface.channelDescriptor)
+            posix_spawn_file_actions_adddup2(&actions, source, ScriptProcessConstants.channelDescriptor)
             let arguments: [UnsafeMutablePointer<CChar>?] = [
-                strdup(path), strdup(ScriptProcessInterface.subcommand), nil,
+                strdup(path), strdup(ScriptProcessConstants.subcommand), nil,
             ]
             var variables = ["SWIFT_BACKTRACE=enable=no"]
             if let libraries = getenv("LD_LIBRARY_PATH") {

@@ -20,7 +20,7 @@ struct SpanExporterTests {
             flow: FlowID([UInt8](repeating: number, count: 16)), direction: .outbound,
             port: ServicePort(80, .tcp), source: .init(identity: "a", version: "", endpoint: nil),
             destination: .init(identity: "b", version: "", endpoint: nil), isAllowed: true, rule: "",
-            head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 1,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 1,
             bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: .finished)
     }
 

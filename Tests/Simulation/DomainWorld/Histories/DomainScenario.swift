@@ -194,7 +194,7 @@ struct DomainScenario: CustomStringConvertible {
         var workload = AppliedWorkload(configuration, source: "/shop/compose.yaml", directory: "/shop")
         if hasBind, volumes.contains("data") {
             var mount = Mount(.path(bindPath), at: "/data")
-            (mount.volume, mount.origin) = ("bind-data", Mount.Origin(host: "", path: bindPath))
+            (mount.volume, mount.origin) = ("bind-data", Mount.OriginalDataLocation(host: "", path: bindPath))
             workload.spec.mounts = [mount]
         }
         workload.spec.volumes = workload.volumes

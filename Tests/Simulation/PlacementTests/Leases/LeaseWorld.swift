@@ -32,7 +32,7 @@ struct LeaseWorld {
         var verdict = (value: LeaseAssessment.LeaseHealth.sound, since: 0)
     }
 
-    static let origin = TakeoverLeaseIdentity(host: "h0", time: 1)
+    static let origin = TakeoverLeaseID(host: "h0", time: 1)
     private static let tick = 250
 
     var hosts: [Host]

@@ -24,7 +24,7 @@ struct MeetingDomain {
     }
 
     func topic(_ workload: WorkloadName) -> TopicID {
-        TopicID(name: TopicName.service(workload), key: discoveryKey)
+        TopicID(name: TopicName.serviceTopic(for: workload), key: discoveryKey)
     }
 
     private mutating func issuer(
@@ -61,7 +61,7 @@ struct MeetingDomain {
         var topics = [TopicName.hosts]
         if case .workload(let name) = subject {
             kind = .leaf
-            topics = [TopicName.service(name)]
+            topics = [TopicName.serviceTopic(for: name)]
         }
         var contents = contents(kind, subject, key)
         contents.instance = InstanceID(random.bytes(16))

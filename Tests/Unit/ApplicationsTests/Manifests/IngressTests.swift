@@ -33,8 +33,8 @@ import Workloads
         let sites = try #require(plan.workloads.first).configuration.placement.sites
         #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
         #expect(
-            sites.map { $0.certificateSource(forName: $0.names[0]) } == [
-                .files, .acme(Site.letsEncrypt), .none,
+            sites.map { $0.tlsCertificateSource(forHostName: $0.names[0]) } == [
+                .files, .acme(WebsiteConfiguration.letsEncrypt), .none,
             ])
         #expect(
             sites.allSatisfy { $0.port == 8_080 && $0.from.count == 2 }

@@ -65,9 +65,11 @@ import Workloads
         #expect(client.egress.map(\.spelling) == ["public", "lan"])
         let first = try workload("page-v1", plan).configuration
         let second = try workload("page-v2", plan).configuration
-        #expect(first.programPort(of: ServicePort(80, .tcp)).port == 8080 && first.servesDetectedPorts)
-        #expect(second.programPort(of: ServicePort(80, .tcp)).port == 8081)
-        #expect(second.programPort(of: ServicePort(9000, .tcp)).port == 9000)
+        #expect(
+            first.programListeningPort(forDialled: ServicePort(80, .tcp)).port == 8080
+                && first.servesDetectedPorts)
+        #expect(second.programListeningPort(forDialled: ServicePort(80, .tcp)).port == 8081)
+        #expect(second.programListeningPort(forDialled: ServicePort(9000, .tcp)).port == 9000)
         #expect(first.placement.count == .number(3) && first.restart == .always)
         #expect(first.names.first?.spelling == "page=shop/page-v1")
         #expect(
@@ -276,9 +278,9 @@ import Workloads
                 64 << 20, 100
             ))
         #expect((configuration.limits.memory, configuration.limits.processors) == (64 << 20, 2_000))
-        #expect(configuration.readiness?.check?.test == .probe(ServiceProbe(port: 9000, path: nil)))
+        #expect(configuration.readiness?.check?.test == .probe(HealthCheckPortProbe(port: 9000, path: nil)))
         let check = try #require(configuration.health)
-        #expect(check.test == .probe(ServiceProbe(port: 8080, path: "/healthz")) && check.restarts)
+        #expect(check.test == .probe(HealthCheckPortProbe(port: 8080, path: "/healthz")) && check.restarts)
         #expect(
             (check.interval, check.timeout, check.startPeriod) == (.seconds(10), .seconds(3), .seconds(60)))
     }

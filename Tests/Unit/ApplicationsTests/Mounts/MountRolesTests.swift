@@ -41,7 +41,7 @@ struct MountRolesTests {
     @Test(
         "the first rule that fits gives the role",
         arguments: [
-            ("data:/x", Mount.Role.data), ("data:/x:ro", .data), ("./db:/x", .data),
+            ("data:/x", Mount.StorageRole.data), ("data:/x:ro", .data), ("./db:/x", .data),
             ("/etc/pihole:/x", .data),
             ("./app.conf:/x", .data), ("/run/media/u/disk:/x", .data), ("/var/log/app:/x", .data),
             ("./app.conf:/x:ro", .carried), ("./html:/x:ro", .project), ("/srv/html:/x:ro", .host),
@@ -51,7 +51,7 @@ struct MountRolesTests {
             ("/srv/u:/x", .local),
             ("/var/lib/mesh/volumes:/x", .local),
         ])
-    func roles(volume: String, role: Mount.Role) throws {
+    func roles(volume: String, role: Mount.StorageRole) throws {
         #expect(try MountRoles([service("db", [volume])], surroundings).mounts[0].map(\.role) == [role])
     }
 
@@ -219,7 +219,7 @@ struct MountRolesTests {
         #expect(later.versionHash(restartCount: 0) == service.spec.versionHash(restartCount: 0))
         #expect(try WorkloadSpec(canonical: later.encoded()) == later)
         var former = service.spec
-        former.inheritMountRoles(from: later)
+        former.copyMissingMountRoles(fromNewerSpec: later)
         #expect(former.mounts == later.mounts && former.volumes.count == 2)
     }
 }

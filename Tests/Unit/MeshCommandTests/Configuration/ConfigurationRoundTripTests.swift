@@ -83,7 +83,7 @@ import Workloads
             "mesh: 1\nworkload: web\nserves: [\"80:8080\", {port: 443, to: 8443}, {port: 53, to: 5353, protocol: udp}, any]"
         )
         #expect(read.serves.map(\.description) == ["80/tcp", "443/tcp", "53/udp", "any"])
-        #expect(read.serves.map { read.programPort(of: $0).port } == [8080, 8443, 5353, 0])
+        #expect(read.serves.map { read.programListeningPort(forDialled: $0).port } == [8080, 8443, 5353, 0])
         #expect(try compile(ConfigYAMLWriter.configFileText(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }

@@ -114,9 +114,9 @@ struct HTTPPortTests {
     func outside(_ caller: String) throws {
         var configuration = try compile(Self.serves, "accepts: ['\(caller)=GET /', 'mesh/gateway=GET /']")
         for opener in [WorkloadName.gateway, .sites, configuration.workload.portRelay] {
-            configuration.allowCalls(
+            configuration.allowCallsToPublishedPorts(
                 from: opener,
-                for: [try PortPublication(parsing: "81:8080"), try PortPublication(parsing: "82:9")])
+                publications: [try PortPublication(parsing: "81:8080"), try PortPublication(parsing: "82:9")])
             let grant = HTTPRequestPermissions(for: opener, at: ServicePort(8080, .tcp), of: configuration)
             #expect(
                 grant.caller == "outside/clients"

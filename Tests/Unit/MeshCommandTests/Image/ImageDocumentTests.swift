@@ -46,7 +46,7 @@ import Workloads
             ("something new: with a cause", "something new: with a cause"),
         ])
     func troubles(said: String, expected: String) throws {
-        let source = ImageSource(of: try ImageName(parsing: "r.example/x:1"))
+        let source = ImageSource(of: try ContainerImageName(parsing: "r.example/x:1"))
         let line = "time=\"2026-01-01T00:00:00Z\" level=fatal msg=\"\(said)\"\n"
         let failure = "\(ImageToolErrors.translateError(line, source))"
         #expect(failure.contains(expected), "\(failure)")

@@ -24,8 +24,9 @@ import Workloads
         (
             "site",
             { bytes in
-                guard let site = try? Site(parsing: String(decoding: bytes, as: UTF8.self)) else { return }
-                precondition(Site(site.item) == site)
+                guard let site = try? WebsiteConfiguration(parsing: String(decoding: bytes, as: UTF8.self))
+                else { return }
+                precondition(WebsiteConfiguration(site.item) == site)
                 // Caddy would replace them.
                 precondition(!(site.names + site.allowed + [site.path]).joined().contains("{"))
             }
@@ -44,7 +45,7 @@ import Workloads
     func mutations() throws {
         let der = try #require(X509Summary.pemBlock("CERTIFICATE", in: Self.certificate))
         try Mutations.check("x509", of: Self.properties, from: [der])
-        let text = Site.encodeFields([
+        let text = WebsiteConfiguration.joinFieldsWithNUL([
             ("name", "*.a.example/api"), ("from", "10.0.0.0/8"), ("login", "auth"), ("allow", "a@b"),
         ])
         try Mutations.check(

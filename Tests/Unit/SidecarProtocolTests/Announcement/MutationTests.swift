@@ -23,13 +23,13 @@ import Testing
             leaf.encoded, fixture.issuer.encoded, fixture.bundle.encoded,
             try announcement.signed(by: keys),
             Tombstone(certificate: leaf, incarnation: 1, sequence: 1).signed(by: keys),
-            request.signed(by: keys), IssuerAnswer.issued(try IssuerMessageTests().issued()).encoded(),
+            request.signed(by: keys), IssuerResponse.issued(try IssuerMessageTests().issued()).encoded(),
             try initiator.writeMessage(payload: [1, 2, 3]), try policies.sign(policies.full()).encoded,
             policies.full().encodedBody(),
             FreshnessBeacon.signedBeaconBytes(of: fixture.bundle.id, at: TrustFixture.now, by: keys),
             PolicyMessage.part(PolicyPart(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2])).item
                 .encoded(),
-            OperatingKeyRequest(domain: fixture.bundle.id, key: keys.publicKey).signed(by: keys),
+            PolicyOrOperatorKeyRequest(domain: fixture.bundle.id, key: keys.publicKey).signed(by: keys),
             SavedPolicyHead(domain: fixture.bundle.id, head: PolicyFixture.head).encoded(),
             Array("# names\nann: shop/web, tools/*\r\n7 web\n".utf8),
         ] + NodeMessageTests.clientMessages.map { $0.encoded() }
@@ -53,8 +53,8 @@ import Testing
         #expect(throws: Never.self) { try Announcement(canonical: seeds[3]) }
         #expect(throws: Never.self) { try Tombstone(canonical: seeds[4]) }
         #expect(throws: Never.self) { try IssuerRequest(canonical: seeds[5]) }
-        #expect(throws: Never.self) { try IssuerAnswer(canonical: seeds[6]) }
-        #expect(throws: Never.self) { try OperatingKeyRequest(canonical: seeds[12]) }
+        #expect(throws: Never.self) { try IssuerResponse(canonical: seeds[6]) }
+        #expect(throws: Never.self) { try PolicyOrOperatorKeyRequest(canonical: seeds[12]) }
         #expect(throws: Never.self) { try SavedPolicyHead(canonical: seeds[13]) }
     }
 }

@@ -59,7 +59,7 @@ enum ParserProperties {
 
     /// A request parses only if its own key has signed it.
     @Sendable static func policyKeyRequest(_ bytes: [UInt8]) {
-        guard let request = try? OperatingKeyRequest(canonical: bytes) else { return }
+        guard let request = try? PolicyOrOperatorKeyRequest(canonical: bytes) else { return }
         precondition(bytes.count <= Limits.certificateBytesMaximum)
         guard let signed = try? SignedBytes(canonical: bytes) else { preconditionFailure() }
         precondition(signed.isValid(context: .policyKeyRequest, signedBy: request.key))
@@ -95,7 +95,7 @@ enum ParserProperties {
     }
 
     @Sendable static func issuerAnswer(_ bytes: [UInt8]) {
-        guard case .issued(let issued)? = try? IssuerAnswer(canonical: bytes) else { return }
+        guard case .issued(let issued)? = try? IssuerResponse(canonical: bytes) else { return }
         precondition(issued.chain.leaf.contents.staticKey != nil)
     }
 

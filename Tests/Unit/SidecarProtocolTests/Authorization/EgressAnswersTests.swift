@@ -63,7 +63,7 @@ import Workloads
         arguments: ["10.198.0.63", "10.199.1.2", "198.18.0.63", "198.19.255.1"])
     func meshAddress(text: String) throws {
         var core: SidecarCore = try makeCore(["public", "lan"])
-        core.ranges = LaunchAddressRanges(.usual)
+        core.ranges = InstanceAddressRanges(.usual)
         let address: IPAddress = try #require(IPAddress(parsing: text))
         #expect(Policy.answers(resolve(.addresses([address]), in: &core)) == [.noData])
         #expect(try reverse(text, in: &core) == .nameError)

@@ -12,7 +12,7 @@ import Testing
         var contents = try fixture.leafContents()
         contents.workloadVersion = "1.4.2"
         contents.labels = ["tier": "gold", "zone": "eu-1"]
-        contents.replica = CertificateContents.ReplicaAssignment(
+        contents.replica = CertificateContents.ReplicaSlotGrant(
             group: [UInt8](repeating: 9, count: 16), slot: 2)
         contents.executable = CertificateContents.AttestedExecutable(
             digest: [UInt8](repeating: 8, count: 32), attested: .issuer)
@@ -39,7 +39,7 @@ import Testing
             let read = try Certificate(canonical: certificate.encoded)
             #expect(read == certificate && read.contents == certificate.contents)
             #expect(read.hash == SHA256.hash(certificate.encoded))
-            #expect(read.contents.version == StructureVersion(writer: 1, minimumReader: 1))
+            #expect(read.contents.version == WireFormatVersion(writer: 1, minimumReader: 1))
         }
         let leaf = try full().signed(by: fixture.issuerKeys)
         #expect(leaf.labels["zone"] == "eu-1" && leaf.replica?.slot == 2)

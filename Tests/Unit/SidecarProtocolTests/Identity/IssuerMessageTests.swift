@@ -88,36 +88,36 @@ import Testing
 
     @Test("an answer is read back as it was written")
     func answer() throws {
-        for answer in [IssuerAnswer.issued(try issued()), .refused("uid 1000 may not name prod/db")] {
-            #expect(try IssuerAnswer(canonical: answer.encoded()) == answer)
+        for answer in [IssuerResponse.issued(try issued()), .refused("uid 1000 may not name prod/db")] {
+            #expect(try IssuerResponse(canonical: answer.encoded()) == answer)
         }
     }
 
     @Test("an answer with a field missing or wrong is refused")
     func badAnswers() throws {
         let pairs = try CBORFields(
-            try CBOR(canonical: IssuerAnswer.issued(try issued()).encoded()), of: "answer"
+            try CBOR(canonical: IssuerResponse.issued(try issued()).encoded()), of: "answer"
         ).pairs
         for index in pairs.indices {
             for value: CBOR? in [nil, .null, .bytes([1]), .text("x"), .array([])] {
                 var changed = pairs
                 if let value { changed[index].value = value } else { changed.remove(at: index) }
                 #expect(throws: IssuerMessageError.self) {
-                    try IssuerAnswer(canonical: CBOR.map(changed).encoded())
+                    try IssuerResponse(canonical: CBOR.map(changed).encoded())
                 }
             }
         }
         var swapped = try issued()
         swapped.chain = CertificateChain(leaf: fixture.issuer, issuer: fixture.issuer)
         #expect(throws: IssuerMessageError.malformed(.invalid(field: "leaf"))) {
-            try IssuerAnswer(canonical: IssuerAnswer.issued(swapped).encoded())
+            try IssuerResponse(canonical: IssuerResponse.issued(swapped).encoded())
         }
     }
 
     @Test("before any policy the head is epoch 0 and the domain's id")
     func policyHead() {
-        let head = PolicyHead.initial(of: fixture.bundle.id)
+        let head = PolicyEpochAndHash.initial(of: fixture.bundle.id)
         #expect(head.epoch == 0 && head.hash == fixture.bundle.id.bytes)
-        #expect(PolicyHead(epoch: 1, hash: [1]) == nil)
+        #expect(PolicyEpochAndHash(epoch: 1, hash: [1]) == nil)
     }
 }

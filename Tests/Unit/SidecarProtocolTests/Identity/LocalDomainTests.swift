@@ -24,7 +24,7 @@ struct LocalDomainTests {
         let name = domain.bundle.trustDomain
         #expect(name == "local-" + rootKey.publicKey.keyID.prefix(4).hex)
         #expect(domain.inconsistency == nil)
-        var policy = IssuerPolicy(ownUserID: 1, isSystem: false)
+        var policy = CertificateIssuancePolicy(ownUserID: 1, isSystem: false)
         let answer = policy.issueOrRefuseCertificate(
             try IssuerPolicyTests().request("any", seed: 9), from: .init(number: 1), userID: 1,
             domain: domain, at: TrustFixture.now, serial: 1)

@@ -29,18 +29,20 @@ struct ManagerFixture {
     }
 
     func statement(
-        _ kind: ManagerStatement.Kind, _ other: ManagerFixture, keeping keys: [[UInt8]] = []
-    ) throws -> ManagerStatement {
+        _ kind: ManagerChangeStatement.Kind, _ other: ManagerFixture, keeping keys: [[UInt8]] = []
+    ) throws -> ManagerChangeStatement {
         let signed = bundle.roster.statements.filter { kind == .removal && $0.signer == other.id }.map(\.id)
-        return try ManagerStatement(
+        return try ManagerChangeStatement(
             kind, root: other.root, host: other.name, hostKeyID: other.id, kept: Set(keys + signed),
             signedBy: key)
     }
 
-    mutating func sign(_ kind: ManagerStatement.Kind, _ other: ManagerFixture, keeping keys: [[UInt8]] = [])
+    mutating func sign(
+        _ kind: ManagerChangeStatement.Kind, _ other: ManagerFixture, keeping keys: [[UInt8]] = []
+    )
         throws
     {
-        bundle = try bundle.applying([try statement(kind, other, keeping: keys)])
+        bundle = try bundle.applyingManagerStatements([try statement(kind, other, keeping: keys)])
     }
 
     mutating func admit(_ number: UInt8) throws -> ManagerFixture {
@@ -54,7 +56,7 @@ struct ManagerFixture {
     @discardableResult
     mutating func hear(_ other: ManagerFixture) throws -> Bool {
         let before = bundle
-        bundle = try bundle.applying(other.bundle.roster.statements.reversed())
+        bundle = try bundle.applyingManagerStatements(other.bundle.roster.statements.reversed())
         return bundle != before
     }
 
@@ -162,9 +164,9 @@ struct ManagerRosterTests {
             try outsider.statement(.admission, outsider), try outsider.statement(.removal, first),
             try standby.statement(.admission, standby), try standby.statement(.removal, first),
             try standby.statement(.takeover, standby), try first.statement(.removal, first),
-            try ManagerStatement(canonical: changed),
+            try ManagerChangeStatement(canonical: changed),
         ]
-        #expect(try first.bundle.applying(offered) == first.bundle)
+        #expect(try first.bundle.applyingManagerStatements(offered) == first.bundle)
         #expect(first.bundle.signingRoot(of: try standby.issuer(50)) == nil)
     }
 
@@ -182,7 +184,7 @@ struct ManagerRosterTests {
             let rule = ManagerTakeoverCheck(
                 hosts: [manager], revoked: revoked, silence: .seconds(600),
                 at: TrustFixture.now + .seconds(seconds))
-            return try first.bundle.applying(
+            return try first.bundle.applyingManagerStatements(
                 [try host.statement(.takeover, host)], acceptsTakeover: rule.acceptsTakeover)
                 != first.bundle
         }
@@ -201,7 +203,7 @@ struct ManagerRosterTests {
             var next = try manager.admit(number)
             try next.sign(.removal, manager, keeping: keys)
             #expect(next.managers == [next.name] && next.bundle.roster.isRootRemoved(manager.id))
-            let fields = try VersionedFields(canonical: next.bundle.encoded, of: "bundle", keys: 2...5)
+            let fields = try VersionedCBORFields(canonical: next.bundle.encoded, of: "bundle", keys: 2...5)
             let listed = try fields.known.byteStrings(4, "roots")
             #expect(listed.count <= Limits.trustBundleRootsMaximum && listed.first == next.root.encoded)
             manager = next
@@ -224,10 +226,11 @@ struct ManagerRosterTests {
         var first = try ManagerFixture(1)
         let second = try first.admit(2)
         let next = try ManagerFixture(3, first.bundle)
-        let rotated = try first.bundle.nextBundle(foundingRoots: [first.root, next.root]).nextBundle(
-            foundingRoots: [next.root])
+        let rotated = try first.bundle.nextBundle(replacingFoundingRootsWith: [first.root, next.root])
+            .nextBundle(
+                replacingFoundingRootsWith: [next.root])
         #expect(rotated.roots == [next.root, second.root])
-        #expect(try rotated.applying(first.bundle.roster.statements) == rotated)
+        #expect(try rotated.applyingManagerStatements(first.bundle.roster.statements) == rotated)
     }
 
     // MARK: Any history

@@ -6,16 +6,16 @@ import Testing
 @Suite("What an issuer leaves for the next one")
 struct SavedRightsTests {
     private func rights(_ processID: Int32, instances: [UInt8], grants: [UInt32] = []) throws
-        -> SavedProcessRights
+        -> SavedProcessAuthorizations
     {
         let web = try WorkloadName(namespace: "default", name: "web")
-        return SavedProcessRights(
+        return SavedProcessAuthorizations(
             processID: processID, startTime: UInt64(processID) * 10,
             instances: instances.map {
                 .init(
                     id: TrustFixture.instance($0), workload: web,
                     configurationHash: [UInt8](repeating: $0, count: 32))
-            }, grants: grants.map { WorkloadNameGrant(userID: $0, workload: web) })
+            }, grants: grants.map { RunAsWorkloadGrant(userID: $0, workload: web) })
     }
 
     @Test("a log says what was added, and not what has ended")
@@ -23,9 +23,9 @@ struct SavedRightsTests {
         let one = try rights(1, instances: [1, 2], grants: [1001])
         let two = try rights(2, instances: [3])
         let log = one.lines + two.lines + two.logLine(for: .ended)
-        #expect(try SavedProcessRights.replay(log: log).rights == [one])
-        #expect(try SavedProcessRights.replay(log: log + two.lines).rights.count == 2)
-        #expect(try SavedProcessRights.replay(log: []).rights.isEmpty)
+        #expect(try SavedProcessAuthorizations.rebuild(fromLog: log).rights == [one])
+        #expect(try SavedProcessAuthorizations.rebuild(fromLog: log + two.lines).rights.count == 2)
+        #expect(try SavedProcessAuthorizations.rebuild(fromLog: []).rights.isEmpty)
     }
 
     @Test("a configuration that an instance was given later takes the place of the first")
@@ -33,7 +33,7 @@ struct SavedRightsTests {
         var later = try rights(1, instances: [1])
         later.instances[0].configurationHash = [UInt8](repeating: 9, count: 32)
         let log = try rights(1, instances: [1]).lines + later.lines
-        #expect(try SavedProcessRights.replay(log: log).rights == [later])
+        #expect(try SavedProcessAuthorizations.rebuild(fromLog: log).rights == [later])
     }
 
     @Test("a torn last line is left out, wherever it was torn")
@@ -41,7 +41,7 @@ struct SavedRightsTests {
         let one = try rights(1, instances: [1])
         let two = try rights(2, instances: [2])
         for count in 0..<two.lines.count {
-            let read = try SavedProcessRights.replay(log: one.lines + two.lines.prefix(count))
+            let read = try SavedProcessAuthorizations.rebuild(fromLog: one.lines + two.lines.prefix(count))
             #expect(read.rights == [one] && read.isTorn == (count > 0))
         }
     }
@@ -54,13 +54,17 @@ struct SavedRightsTests {
         for index in one.lines.indices.dropLast() {
             var changed = log
             changed[index] ^= 1
-            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedProcessRights.replay(log: changed) }
+            #expect(throws: AuthorizationLogError.corrupt(line: 1)) {
+                try SavedProcessAuthorizations.rebuild(fromLog: changed)
+            }
             changed = log
             changed.remove(at: index)
-            #expect(throws: SavedRightsError.corrupt(line: 1)) { try SavedProcessRights.replay(log: changed) }
+            #expect(throws: AuthorizationLogError.corrupt(line: 1)) {
+                try SavedProcessAuthorizations.rebuild(fromLog: changed)
+            }
         }
-        #expect(throws: SavedRightsError.corrupt(line: 2)) {
-            try SavedProcessRights.replay(log: one.lines + [UInt8(ascii: "\n")] + two.lines)
+        #expect(throws: AuthorizationLogError.corrupt(line: 2)) {
+            try SavedProcessAuthorizations.rebuild(fromLog: one.lines + [UInt8(ascii: "\n")] + two.lines)
         }
     }
 }

@@ -166,12 +166,12 @@ import Testing
         let newIssuer = try TrustFixture.issuerContents(
             "local-00c0ffee", fixture.issuerKeys, names: ["*/*"]
         ).signed(by: newKeys)
-        let both = try fixture.bundle.nextBundle(foundingRoots: [fixture.root, newRoot])
+        let both = try fixture.bundle.nextBundle(replacingFoundingRootsWith: [fixture.root, newRoot])
         let chain = CertificateChain(leaf: try fixture.leaf(), issuer: newIssuer)
         #expect(throws: TrustError.self) { try fixture.bundle.verify(chain, at: now) }
         #expect(throws: Never.self) { try both.verify(chain, at: now) }
         #expect(throws: Never.self) { try both.verify(fixture.chain(), at: now) }
-        let last = try both.nextBundle(foundingRoots: [newRoot])
+        let last = try both.nextBundle(replacingFoundingRootsWith: [newRoot])
         #expect(throws: TrustError.self) { try last.verify(fixture.chain(), at: now) }
         for bundle in [both, last] {
             #expect(bundle.id == fixture.bundle.id)

@@ -66,7 +66,7 @@ struct TrustFixture {
             notAfter: TrustFixture.now + Limits.leafLifetime, serial: 3)
         contents.instance = TrustFixture.instance(seed)
         contents.staticKey = TrustFixture.exchange(seed).publicKey
-        contents.topics = [TopicName.service(workload)]
+        contents.topics = [TopicName.serviceTopic(for: workload)]
         return contents
     }
 

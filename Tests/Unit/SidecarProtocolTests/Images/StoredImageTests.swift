@@ -32,15 +32,17 @@ import Testing
         #expect(plain.treeName == plain.hash && Self.image.treeName == plain.hash + ".one")
         // The digest becomes a path.
         let bad = StoredImage(name: "x", digest: "sha256:../../x")
-        #expect(throws: VersionedFields.DecodingFailure.self) { try StoredImage(canonical: bad.encoded()) }
+        #expect(throws: VersionedCBORFields.DecodingFailure.self) {
+            try StoredImage(canonical: bad.encoded())
+        }
     }
 
     private func program(
         _ command: [String] = [], _ change: (inout ImageSettings) -> Void = { _ in }
-    ) -> ImageStartParameters {
+    ) -> ImageProgramStartSettings {
         var settings = ImageSettings()
         change(&settings)
-        return ImageStartParameters(
+        return ImageProgramStartSettings(
             Self.image, settings, command: command, hostName: "web-1", home: "/var/www", terminal: "xterm")
     }
 
@@ -144,8 +146,10 @@ enum ImageProperties {
 
     /// A name is the same image however it is written.
     @Sendable static func name(_ bytes: [UInt8]) {
-        guard let name = try? ImageName(parsing: String(decoding: bytes, as: UTF8.self)) else { return }
-        precondition((try? ImageName(parsing: name.shortName)) == name)
+        guard let name = try? ContainerImageName(parsing: String(decoding: bytes, as: UTF8.self)) else {
+            return
+        }
+        precondition((try? ContainerImageName(parsing: name.shortName)) == name)
         precondition(!name.fullName.contains(" ") && !name.fullName.hasPrefix("-"))
     }
 

@@ -47,7 +47,7 @@ import Testing
     @Test("a version is meant by its beginning, by whole parts, however it is written")
     func covers() throws {
         func covers(_ prefix: String, _ version: String) -> Bool {
-            VersionPrefix(prefix)!.covers(VersionPrefix(version)!)
+            VersionPrefix(prefix)!.isPrefix(of: VersionPrefix(version)!)
         }
         #expect(covers("2", "2.0") && covers("2", "2.1.3") && covers("2", "2") && covers("v2", "2.0"))
         #expect(covers("1.4", "V1.4.2") && covers("1-4", "1.4") && covers("2.0", "2.0-rc1"))
@@ -57,9 +57,9 @@ import Testing
         #expect(VersionPrefix(String(repeating: "1", count: 61)) == nil)
         // A certificate's version may be longer than a label, or no label at all.
         let long = "2." + String(repeating: "1", count: Limits.versionBytesMaximum - 2)
-        #expect(VersionPrefix("2")!.covers(VersionPrefix(stated: long)))
+        #expect(VersionPrefix("2")!.isPrefix(of: VersionPrefix(stated: long)))
         #expect(VersionPrefix(stated: "β") == VersionPrefix(stated: "β"))
-        #expect(!VersionPrefix(stated: "").covers(VersionPrefix(stated: "2")))
+        #expect(!VersionPrefix(stated: "").isPrefix(of: VersionPrefix(stated: "2")))
     }
 
     @Test("names of versions are read, spelled, and have addresses of their own that are kept")

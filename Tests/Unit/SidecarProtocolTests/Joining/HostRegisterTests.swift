@@ -55,8 +55,8 @@ struct HostRegisterTests {
             _ = try register.admitHost(
                 request(host, key: UInt8(5 + index)), proof: proof, ownName: "a", at: start)
         }
-        func spec(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> OperatingKeyRequest {
-            OperatingKeyRequest(
+        func spec(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> PolicyOrOperatorKeyRequest {
+            PolicyOrOperatorKeyRequest(
                 domain: TrustDomainID([UInt8](repeating: 6, count: 32))!,
                 key: TrustFixture.signing(9).publicKey,
                 host: TrustFixture.signing(key).publicKey, kind: kind)

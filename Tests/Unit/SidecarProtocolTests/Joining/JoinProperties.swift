@@ -21,7 +21,7 @@ enum JoinProperties {
         let key = TrustFixture.signing(5)
         let spec = IssuerCertificateRequest(host: "b", issuerKey: key.publicKey)
         let request = JoinRequest(request: spec.signed(by: key), time: TrustFixture.now)
-        let grant = TrustGrant(
+        let grant = IssuerCertificateGrant(
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         let answer = JoinAnswer.admitted(grant, by: "a")
         let pattern = IdentityPattern(namespace: .any, name: .any)
@@ -70,8 +70,9 @@ enum JoinProperties {
 
     /// No changed statement is taken.
     @Sendable private static func statement(_ bytes: [UInt8]) {
-        guard let statement = try? ManagerStatement(canonical: bytes), let first = try? ManagerFixture(1),
-            let next = try? first.bundle.applying([statement])
+        guard let statement = try? ManagerChangeStatement(canonical: bytes),
+            let first = try? ManagerFixture(1),
+            let next = try? first.bundle.applyingManagerStatements([statement])
         else { return }
         precondition(next == first.bundle || statement.host == "h2" && statement.kind == .admission)
     }

@@ -80,7 +80,7 @@ struct JoinSessionTests {
         let spec = IssuerCertificateRequest(host: "b", issuerKey: key.publicKey).signed(by: key)
         let request = JoinRequest(request: spec, time: TrustFixture.now)
         #expect(try JoinRequest(canonical: request.encoded()) == request)
-        let grant = TrustGrant(
+        let grant = IssuerCertificateGrant(
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         for answer in [JoinAnswer.admitted(grant, by: "a"), .refused("no; ask again")] {
             #expect(try JoinAnswer(canonical: answer.encoded()) == answer)
@@ -95,7 +95,7 @@ struct JoinSessionTests {
             .admit(proof: SHA256.hash([2]), request), .renewal, .renew(request: [1]), .take(certificate: [2]),
             .remove(host: "b"),
         ] { #expect(HostAdminRequest(canonical: order.encoded()) == order) }
-        #expect(HostAdminRequest(canonical: WorkloadNameGrant.taken) == nil)
+        #expect(HostAdminRequest(canonical: RunAsWorkloadGrant.taken) == nil)
         for reply in [HostAdminReply.done, .refused("no"), .request([1]), .certificate([2])] {
             #expect(try HostAdminReply(canonical: reply.encoded()) == reply)
         }

@@ -38,7 +38,7 @@ struct PolicyFixture {
         try document.signedWithoutValidation(by: keys, certificate: certificate)
     }
 
-    static let head = PolicyHead(epoch: 3, hash: [UInt8](repeating: 8, count: 32))!
+    static let head = PolicyEpochAndHash(epoch: 3, hash: [UInt8](repeating: 8, count: 32))!
 
     /// A policy whose bytes take several requests.
     func large(epoch: UInt64 = 1, rules: Int = 5_000) throws -> SignedPolicy {
@@ -103,7 +103,7 @@ struct PolicyFixture {
             PolicyLock(PolicyFixture.pattern("db"), until: TrustFixture.now + .seconds(600), reason: "drill")
         ]
         document.freshnessKeys = [TrustFixture.signing(0x60).publicKey]
-        document.settles = [PolicyHead(epoch: 6, hash: [UInt8](repeating: 1, count: 32))!]
+        document.settles = [PolicyEpochAndHash(epoch: 6, hash: [UInt8](repeating: 1, count: 32))!]
         return document
     }
 }

@@ -39,7 +39,7 @@ import Testing
             return policy
         }
 
-        var heads: Set<PolicyHead> { Set(store.heads) }
+        var heads: Set<PolicyEpochAndHash> { Set(store.heads) }
     }
 
     private let trust: TrustFixture

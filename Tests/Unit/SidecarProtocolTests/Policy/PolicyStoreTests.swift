@@ -55,8 +55,8 @@ import Testing
 
     @Test("the store wants only policy heads that are newer or conflict with its own")
     mutating func wants() throws {
-        func head(_ epoch: UInt64) -> PolicyHead {
-            PolicyHead(epoch: epoch, hash: [UInt8](repeating: 1, count: 32))!
+        func head(_ epoch: UInt64) -> PolicyEpochAndHash {
+            PolicyEpochAndHash(epoch: epoch, hash: [UInt8](repeating: 1, count: 32))!
         }
         #expect(!store.needsPolicy(head(0)) && store.needsPolicy(head(1)))
         _ = try take(fixture.document(epoch: 3))

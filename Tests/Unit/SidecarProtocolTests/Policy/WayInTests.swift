@@ -36,7 +36,7 @@ struct WayInTests {
     private static let ofCaller: Set<Place> = [
         .acceptsCaller, .acceptsEverybody, .policyAllowsCaller, .policyDeniesCaller,
     ]
-    private static let rows: [IngressRoute: Row] = [
+    private static let rows: [ConnectionEntryPoint: Row] = [
         .peer: Row(caller: edge, hasLine: false, header: edge, binding: ofCaller),
         .besidePort: Row(caller: edge, isBeside: true, header: edge, binding: ofCaller),
         .forwardedPort: Row(caller: edge, isForwarded: true, header: edge, binding: ofCaller),
@@ -48,14 +48,15 @@ struct WayInTests {
     ]
 
     /// Rules that name one party in one list add up, as the guide says, so neither of such a pair refuses its own path.
-    private static func addsUp(_ one: Place, _ other: Place, on way: IngressRoute) -> Bool {
+    private static func addsUp(_ one: Place, _ other: Place, on way: ConnectionEntryPoint) -> Bool {
         let pair: Set<Place> = [one, other]
         if pair == [.acceptsOutside, .acceptsEverybody] { return way.isOutside }
         if pair == [.acceptsCaller, .acceptsEverybody] { return rows[way]?.caller == edge }
         return false
     }
 
-    private func isRefused(by place: Place, among places: Set<Place>, _ way: IngressRoute, _ row: Row) -> Bool
+    private func isRefused(by place: Place, among places: Set<Place>, _ way: ConnectionEntryPoint, _ row: Row)
+        -> Bool
     {
         guard row.binding.contains(place) else { return false }
         // On a forwarder `*/*` binds twice, and the other entry lifts only one of the two lists.
@@ -126,19 +127,21 @@ struct WayInTests {
         let opener = WorkloadConfiguration(workload: Self.edge)
         var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
-        #expect(IngressRoute(of: opener, to: Self.api, by: line) == .forwarder)
+        #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: line) == .forwarder)
         #expect(PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
     }
 
-    @Test("one rule, and any two, bind exactly the clients that they name", arguments: IngressRoute.allCases)
-    func rules(way: IngressRoute) throws {
+    @Test(
+        "one rule, and any two, bind exactly the clients that they name",
+        arguments: ConnectionEntryPoint.allCases)
+    func rules(way: ConnectionEntryPoint) throws {
         let row = try #require(Self.rows[way], "add a row for this way in")
         var opener = WorkloadConfiguration(workload: row.caller)
         opener.isBeside = row.isBeside
         var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = row.isForwarded
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
-        #expect(IngressRoute(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
+        #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         if row.hasLine {
             let asksPolicy: Bool =
                 PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(row.caller)) != nil

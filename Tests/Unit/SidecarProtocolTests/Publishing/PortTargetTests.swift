@@ -46,11 +46,11 @@ import Workloads
             #expect(PortForwardingTarget(word) == nil, "\(word)")
         }
         #expect(
-            portRelay.forwardingTarget(of: portRelay.publish[0])?.callee == vault
-                && portRelay.forwardingTarget(of: portRelay.publish[1])?.target == 53)
+            portRelay.targetWorkloadAndPort(ofPublishedPort: portRelay.publish[0])?.callee == vault
+                && portRelay.targetWorkloadAndPort(ofPublishedPort: portRelay.publish[1])?.target == 53)
         var own = portRelay
         own.workload = vault
-        #expect(own.forwardingTarget(of: own.publish[0]) == nil)
+        #expect(own.targetWorkloadAndPort(ofPublishedPort: own.publish[0]) == nil)
         let long = try WorkloadName(namespace: "n", name: String(repeating: "a", count: 63))
         #expect(long.portRelay.name.hasPrefix("door-") && long.portRelay != vault.portRelay)
         #expect(vault.portRelay.description == "mesh/shop-vault")

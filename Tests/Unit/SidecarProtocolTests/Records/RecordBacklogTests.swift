@@ -13,7 +13,7 @@ struct RecordBacklogTests {
             time: WallTime(seconds: second), event: .open, flow: nil, direction: .outbound,
             port: ServicePort(80, .tcp), source: .init(identity: "", version: "", endpoint: nil),
             destination: .init(identity: "", version: "", endpoint: nil), isAllowed: true, rule: "",
-            head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 1,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 1,
             bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: nil)
     }
 

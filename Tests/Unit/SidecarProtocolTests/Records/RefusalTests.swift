@@ -13,7 +13,8 @@ struct RefusalTests {
             port: ServicePort(0, .tcp),
             source: .init(identity: "spiffe://d/ns/default/w/client", version: "", endpoint: nil),
             destination: .init(identity: "spiffe://d/ns/default/w/web", version: "", endpoint: nil),
-            isAllowed: false, rule: rule, head: PolicyHead(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
+            isAllowed: false, rule: rule,
+            head: PolicyEpochAndHash(epoch: 0, hash: [UInt8](repeating: 1, count: 32))!,
             decisionEpoch: 1, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0, reason: .policy,
             attempt: FlowRecord.Attempt(name))
     }

@@ -42,7 +42,7 @@ import Testing
         "an order with no program or with a NUL byte is refused, as is an out-of-range signal")
     func refuses() {
         for words in [[], [[]], [[65, 0, 66]]] as [[[UInt8]]] {
-            #expect(throws: VersionedFields.DecodingFailure.self) {
+            #expect(throws: VersionedCBORFields.DecodingFailure.self) {
                 try ProgramExecRequest(canonical: ProgramExecRequest(words: words).encoded())
             }
         }

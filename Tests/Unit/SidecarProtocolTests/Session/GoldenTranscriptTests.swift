@@ -86,7 +86,7 @@ struct GoldenTranscriptTests {
         var lines: [String] = []
         pair.tamper = { receiver, bytes in lines.append("\(receiver == 1 ? ">" : "<") \(bytes.hex)") }
         pair.pump()
-        let head = PolicyHead(epoch: 3, hash: [UInt8](repeating: 5, count: 32))!
+        let head = PolicyEpochAndHash(epoch: 3, hash: [UInt8](repeating: 5, count: 32))!
         pair.ends[0].session.send(.head(head))
         pair.ends[0].session.send(.calls(.ports([80, 443])))
         pair.ends[1].session.send(

@@ -49,7 +49,7 @@ struct TestDomain {
         return Credential(
             certificate: try contents.signed(by: issuerKey), chain: [issuer], bundle: bundle,
             staticKey: pair, signingKey: signing,
-            policyHead: PolicyHead(epoch: 0, hash: bundle.id.bytes)!,
+            policyHead: PolicyEpochAndHash(epoch: 0, hash: bundle.id.bytes)!,
             discoveryKey: TestDomain.discoveryKey)
     }
 }

@@ -63,7 +63,7 @@ struct SessionMutationTests {
     func randomFrames(seed: UInt64) throws {
         var numbers = SeededNumbers(state: seed)
         var frames = PendingFrames()
-        let head = PolicyHead(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
+        let head = PolicyEpochAndHash(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
         let samples: [ControlFrame] = [
             .open(StreamID(number: 3), clientOpen), .calls(.ports([1, 2])), .head(head),
             .verdicts(

@@ -156,7 +156,7 @@ struct SessionRekeyTests {
         for _ in 0..<8 {
             pair.advance(Limits.pingDuration)
             for end in pair.ends {
-                end.session.send(.head(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32))!))
+                end.session.send(.head(PolicyEpochAndHash(epoch: 1, hash: [UInt8](repeating: 1, count: 32))!))
             }
             pair.pump()
             try session.handleTimers(at: pair.now)

@@ -46,11 +46,11 @@ private struct RotatingDomain {
         case 1:
             roots.append(SigningKeyPair(seed: random.bytes(32)))
             bundle = try bundle.nextBundle(
-                foundingRoots: bundle.roots + [RotatingDomain.root(roots[1], serial: serial)])
+                replacingFoundingRootsWith: bundle.roots + [RotatingDomain.root(roots[1], serial: serial)])
         case 2: issuer = try RotatingDomain.issuer(issuerKey, by: roots[1], serial: serial)
         default:
             roots.removeFirst()
-            bundle = try bundle.nextBundle(foundingRoots: [bundle.roots[1]])
+            bundle = try bundle.nextBundle(replacingFoundingRootsWith: [bundle.roots[1]])
         }
     }
 

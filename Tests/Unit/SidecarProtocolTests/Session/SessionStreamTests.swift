@@ -434,7 +434,7 @@ struct SessionStreamTests {
     @Test("every control frame arrives as it was sent")
     func controlFrames() throws {
         let pair = try SessionPair.established()
-        let head = PolicyHead(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
+        let head = PolicyEpochAndHash(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
         let ports = (0..<Limits.statedPortsMaximum).map {
             PortVerdicts.Port(
                 port: ServicePort(UInt16($0), $0 % 2 == 0 ? .tcp : .udp), verdict: .down,
@@ -470,7 +470,8 @@ struct SessionStreamTests {
         pair.ends[0].session.send(
             .verdicts(
                 PortVerdicts(
-                    head: PolicyHead(epoch: 1, hash: [UInt8](repeating: 0, count: 32))!, decisionEpoch: 1,
+                    head: PolicyEpochAndHash(epoch: 1, hash: [UInt8](repeating: 0, count: 32))!,
+                    decisionEpoch: 1,
                     ports: [
                         PortVerdicts.Port(
                             port: ServicePort(1, .tcp), verdict: .allow,

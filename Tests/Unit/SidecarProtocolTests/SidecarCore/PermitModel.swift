@@ -67,7 +67,7 @@ struct PermitEnd {
     /// Numbers of the policies in force, and when the first of them was adopted.
     var held: [Int] = []
     var adoptedAt = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(milliseconds: 0))
-    var stated: PolicyHead?
+    var stated: PolicyEpochAndHash?
     var statedAt = MonotonicTime(nanoseconds: 0)
     var leaseEnd: MonotonicTime?
     var freshEnd: MonotonicTime?
@@ -212,11 +212,11 @@ struct PermitState {
     }
 
     /// The heads of the policies that an end holds, according to the oracle.
-    private func heads(of end: Int) -> [PolicyHead] {
+    private func heads(of end: Int) -> [PolicyEpochAndHash] {
         ends[end].held.isEmpty ? [script.initialHead] : ends[end].held.map { script.policies[$0].signed.head }
     }
 
-    private mutating func noteStatement(_ head: PolicyHead, at end: Int) {
+    private mutating func noteStatement(_ head: PolicyEpochAndHash, at end: Int) {
         ends[end].stated = head
         ends[end].statedAt = monotonic
         if heads(of: end).contains(head) { ends[end].leaseEnd = monotonic + .seconds(30) }

@@ -42,7 +42,7 @@ struct PermitScript {
         fixture = try PolicyFixture()
     }
 
-    var initialHead: PolicyHead { .initial(of: fixture.trust.bundle.id) }
+    var initialHead: PolicyEpochAndHash { .initial(of: fixture.trust.bundle.id) }
 
     static let names = ["client", "web"]
 

@@ -47,7 +47,7 @@ import Testing
     @Test("a port may lead to another one of the program's, which a flag can change")
     func targets() throws {
         let key = try #require(ConfigurationKey.named("serves"))
-        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
+        let names = WorkloadNameContext(namespace: "default", trustDomain: nil)
         func read(_ texts: [String]) throws -> WorkloadConfiguration {
             var configuration = WorkloadConfiguration(
                 workload: try WorkloadName(namespace: "default", name: "a"))
@@ -57,10 +57,10 @@ import Testing
         let read1 = try read(["80:8080", "53:5353/udp", "443", "90:90"])
         #expect(read1.serves.map(\.description) == ["80/tcp", "53/udp", "443/tcp", "90/tcp"])
         #expect(
-            read1.serves.map { read1.programPort(of: $0).description } == [
+            read1.serves.map { read1.programListeningPort(forDialled: $0).description } == [
                 "8080/tcp", "5353/udp", "443/tcp", "90/tcp",
             ])
-        #expect(read1.programPort(of: ServicePort(53, .tcp)).port == 53)
+        #expect(read1.programListeningPort(forDialled: ServicePort(53, .tcp)).port == 53)
         #expect(try WorkloadConfiguration(canonical: read1.encoded()) == read1)
         var file = read1
         key.extend(try read(["80", "443:8443"]), &file)
@@ -75,7 +75,7 @@ import Testing
     @Test("of a range, the ports that the program has open are served")
     func ranges() throws {
         let key = try #require(ConfigurationKey.named("serves"))
-        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
+        let names = WorkloadNameContext(namespace: "default", trustDomain: nil)
         var read = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "a"))
         for text in ["50000-50100/udp", "7000-7000", "8000-8001"] { try key.read(text, names, &read) }
         read.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [50_050])]
@@ -96,8 +96,8 @@ import Testing
         let own = IPAddress(v4: 0xC612_0105)
         let twin = IPAddress(high: 0xFD00 << 48, low: 0x0105)
         func isReached(_ address: IPAddress, isIPv6Only: Bool = false, hasIPv6: Bool = true) -> Bool {
-            ListenerAddress(address, isIPv6Only: isIPv6Only).isReachable(
-                viaIPv4: own, orIPv6: hasIPv6 ? twin : nil)
+            ListenerAddress(address, isIPv6Only: isIPv6Only).isReachableFromMesh(
+                ipv4Address: own, ipv6Address: hasIPv6 ? twin : nil)
         }
         for number: UInt32 in [0, 0x7F00_0001, 0xC612_0105] { #expect(isReached(IPAddress(v4: number))) }
         // 127.0.0.2, and where clients from outside come.

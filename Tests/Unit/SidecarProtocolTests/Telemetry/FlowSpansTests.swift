@@ -91,7 +91,7 @@ struct FlowSpansTests {
                 endpoint: Endpoint(IPAddress(v4: 0xC612_0101), 4000)),
             destination: .init(identity: "spiffe://d/ns/shop/w/web", version: "1.4", endpoint: nil),
             isAllowed: event == .close, rule: "calls[0] shop/web",
-            head: PolicyHead(epoch: 3, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 3,
+            head: PolicyEpochAndHash(epoch: 3, hash: [UInt8](repeating: 1, count: 32))!, decisionEpoch: 3,
             bytesSent: 300, bytesReceived: 1 << 40, durationMilliseconds: 1_500, reason: reason)
     }
 

@@ -198,10 +198,10 @@ import Workloads
     @Test("a service topic names its workload")
     func service() throws {
         let workload = try WorkloadName(namespace: "default", name: "payments")
-        #expect(TopicName.service(workload) == "svc/default/payments")
-        #expect(TopicName.workload(ofService: "svc/default/payments") == workload)
+        #expect(TopicName.serviceTopic(for: workload) == "svc/default/payments")
+        #expect(TopicName.workload(ofServiceTopic: "svc/default/payments") == workload)
         for name in ["svc/default", "svc/a/b/c", "SVC/a/b", "svc/A/b", "svc//b", "host/a", ""] {
-            #expect(TopicName.workload(ofService: name) == nil)
+            #expect(TopicName.workload(ofServiceTopic: name) == nil)
         }
     }
 

@@ -144,7 +144,8 @@ import Testing
         let client = here.connect(1)
         #expect(Self.sent(Self.apply(policy, to: &here, from: client), to: client).count == 1)
         #expect(here.table.signedPolicy == nil)
-        let bundle = try here.trust.bundle.nextBundle(foundingRoots: here.trust.bundle.roots + [root])
+        let bundle = try here.trust.bundle.nextBundle(
+            replacingFoundingRootsWith: here.trust.bundle.roots + [root])
         here.handle(.trust(bundle, here.trust.discoveryKey))
         _ = Self.apply(policy, to: &here, from: client)
         #expect(here.table.signedPolicy == policy)

@@ -62,7 +62,7 @@ struct FrameWriterTests {
         #expect(frames.count == 5)
         var whole: [UInt8] = []
         for (index, frame) in frames.enumerated() {
-            #expect(frame.count <= 14 + EmulatedNetwork.transmissionUnit)
+            #expect(frame.count <= 14 + UserSpaceStackNetwork.transmissionUnit)
             #expect(SampleFrames.checksum(Array(frame[14..<34])) == 0)
             let field = UInt16(frame[20]) << 8 | UInt16(frame[21])
             #expect(Int(field & 0x1FFF) * 8 == whole.count)

@@ -20,7 +20,7 @@ struct ConfigurationTableTests {
             "run the tests once with MESH_WRITE_TABLES=1, and read what changed")
     }
 
-    private let names = NameResolutionContext(namespace: "default", trustDomain: nil)
+    private let names = WorkloadNameContext(namespace: "default", trustDomain: nil)
 
     @Test("the example of every key is read, and printed as a value that reads the same")
     func examples() throws {

@@ -26,7 +26,7 @@ struct LaunchFlagsTests {
     private func flags(_ texts: [String: [String]] = texts) throws -> LaunchFlags {
         var flags = LaunchFlags()
         flags.givesCommand = !texts.isEmpty
-        let names = NameResolutionContext(namespace: "default", trustDomain: nil)
+        let names = WorkloadNameContext(namespace: "default", trustDomain: nil)
         for (name, texts) in texts {
             let key = try #require(ConfigurationKey.named(name))
             for text in texts { try flags.parseFlagValue(text, for: key, names) }

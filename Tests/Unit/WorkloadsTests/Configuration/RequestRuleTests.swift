@@ -102,7 +102,7 @@ struct RequestRuleTests {
         let rule = try RequestRule(parsing: "GET /admin/*")
         func isDenied(_ target: String) -> Bool {
             RequestPath(target: Array(target.utf8))?.lenientInterpretations.map {
-                rule.denies("HEAD", pathInterpretations: $0)
+                rule.matchesAsDenyRule(method: "HEAD", pathInterpretations: $0)
             } ?? true
         }
         #expect(
@@ -137,8 +137,9 @@ struct RequestRuleTests {
             guard isInside, let readings = path.lenientInterpretations else { continue }
             inside += 1
             #expect(
-                rule.denies(
-                    "GET", pathInterpretations: readings, hasAmbiguousSegments: path.hasAmbiguousSegments),
+                rule.matchesAsDenyRule(
+                    method: "GET", pathInterpretations: readings,
+                    hasAmbiguousSegments: path.hasAmbiguousSegments),
                 "\(target)")
         }
         #expect(allowed > 1_000 && inside > allowed)
@@ -157,7 +158,9 @@ struct RequestRuleTests {
                 precondition(shown.utf8.allSatisfy { (0x21...0x7E).contains($0) })
                 guard let path = RequestPath(target: bytes), prefix.allows("GET", path) else { return }
                 precondition(
-                    path.lenientInterpretations.map { prefix.denies("GET", pathInterpretations: $0) } != false
+                    path.lenientInterpretations.map {
+                        prefix.matchesAsDenyRule(method: "GET", pathInterpretations: $0)
+                    } != false
                 )
                 precondition(shown.hasPrefix("/items/") && !shown.contains("/../"))
             }

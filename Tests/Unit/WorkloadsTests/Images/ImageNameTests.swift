@@ -21,27 +21,27 @@ import Testing
             ("[::1]:5000/x", "[::1]:5000/x:latest", "[::1]:5000/x:latest"),
         ])
     func reads(text: String, full: String, familiar: String) throws {
-        let name = try ImageName(parsing: text)
+        let name = try ContainerImageName(parsing: text)
         #expect(name.fullName == full && name.reference == full && name.shortName == familiar)
         // Both spellings parse to the same image.
-        #expect(try ImageName(parsing: name.shortName) == name)
-        #expect(try ImageName(parsing: name.fullName) == name)
+        #expect(try ContainerImageName(parsing: name.shortName) == name)
+        #expect(try ContainerImageName(parsing: name.fullName) == name)
     }
 
     @Test("a digest stands before a tag, and a registry of this host is known for one")
     func digests() throws {
         let digest = "sha256:" + String(repeating: "0a", count: 32)
-        let both = try ImageName(parsing: "nginx:1.27@" + digest)
+        let both = try ContainerImageName(parsing: "nginx:1.27@" + digest)
         #expect(both.reference == "docker.io/library/nginx@" + digest && both.tag == "1.27")
-        #expect(try ImageName(parsing: "nginx@" + digest).tag == nil)
+        #expect(try ContainerImageName(parsing: "nginx@" + digest).tag == nil)
         for text in ["localhost:5000/x", "localhost/x", "127.0.0.2:5000/x", "[::1]:5000/x"] {
-            #expect(try ImageName(parsing: text).hasLocalRegistry, "\(text)")
+            #expect(try ContainerImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
         for text in [
             "nginx", "localhost.example/x", "10.0.0.1:5000/x", "127.example.com/x",
             "127.0.0.1.example.com:5000/x",
         ] {
-            #expect(try !ImageName(parsing: text).hasLocalRegistry, "\(text)")
+            #expect(try !ContainerImageName(parsing: text).hasLocalRegistry, "\(text)")
         }
     }
 
@@ -54,7 +54,7 @@ import Testing
             ("a..b/c", "invalid registry"), ("Shop/web", "write shop/web"),
         ])
     func refuses(text: String, reason: String) {
-        let error = #expect(throws: ConfigurationError.self) { try ImageName(parsing: text) }
+        let error = #expect(throws: ConfigurationError.self) { try ContainerImageName(parsing: text) }
         #expect(error?.description.contains(reason) == true, "\(String(describing: error))")
     }
 
@@ -62,7 +62,7 @@ import Testing
     func length() throws {
         let rest = "docker.io/library/:latest".utf8.count
         let longest = String(repeating: "a", count: Limits.imageNameBytesMaximum - rest)
-        #expect(try ImageName(parsing: longest).repository == "library/" + longest)
-        #expect(throws: ConfigurationError.self) { try ImageName(parsing: longest + "a") }
+        #expect(try ContainerImageName(parsing: longest).repository == "library/" + longest)
+        #expect(throws: ConfigurationError.self) { try ContainerImageName(parsing: longest + "a") }
     }
 }

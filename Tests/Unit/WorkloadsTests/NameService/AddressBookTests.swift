@@ -20,9 +20,9 @@ import Testing
     func clash() throws {
         let web = spec("web", count: 50, salt: 0)
         var book = VirtualAddressDirectory(domain: domain, hosts: [], specs: [web])
-        let salt = book.collisionFreeSalt(for: web, preferring: nil)
+        let salt = book.chooseInstanceAddressSalt(for: web, preferring: nil)
         book.add(spec("web", count: 50, salt: salt))
-        #expect(book.collisions.isEmpty && book.collisionFreeSalt(for: web, preferring: salt) == salt)
+        #expect(book.collisions.isEmpty && book.chooseInstanceAddressSalt(for: web, preferring: salt) == salt)
         let later = try #require(
             (0..<100_000).lazy.map { spec("s\($0)") }.first {
                 book.owners(of: VirtualAddressTable.preferredAddress($0.workload, domain: domain)).first?
@@ -34,7 +34,7 @@ import Testing
             book.collisions.map { [$0.instance.workload, $0.other.workload] } == [
                 [web.workload, later.workload]
             ])
-        let next = book.collisionFreeSalt(for: web, preferring: salt)
+        let next = book.chooseInstanceAddressSalt(for: web, preferring: salt)
         book.add(spec("web", count: 50, salt: next))
         #expect(next != salt && book.collisions.isEmpty)
     }
@@ -46,7 +46,7 @@ import Testing
         let (own, web) = (spec("own").workload, spec("web").workload)
         var table = VirtualAddressTable(domain: domain, own: own)
         let saved = table.encoded()
-        let tags = (0..<1_000).map { InstanceAddressTag(label: "\($0)", salt: 0) }
+        let tags = (0..<1_000).map { InstanceAddressHashInput(label: "\($0)", salt: 0) }
         let given = tags.map { table.assignAddress(to: web, instance: $0) }
         #expect(given.contains(nil) && Set(given.compactMap { $0 }).count == given.count { $0 != nil })
         for case (let tag, let address?) in zip(tags, given) {
@@ -77,5 +77,5 @@ import Testing
     }
 
     @Test(arguments: ["", "2", "2 65536", "2 x", "A 0", "a.b 0", String(repeating: "a", count: 61) + " 0"])
-    func badStatement(_ text: String) { #expect(InstanceAddressInfo(parsing: text.utf8) == nil) }
+    func badStatement(_ text: String) { #expect(InstanceAddressAndDNSInfo(parsing: text.utf8) == nil) }
 }

@@ -12,12 +12,12 @@ struct PairedQuestionsTests {
         var questions = DualStackQueryDetector()
         let other = Endpoint(resolver.address, 40_001)
         let answers = [
-            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
-            questions.recordAndCheckPaired(.a, "web.mesh", from: resolver),
-            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: other),
-            questions.recordAndCheckPaired(.aaaa, "db.mesh", from: resolver),
-            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
-            questions.recordAndCheckPaired(.aaaa, "web.mesh", from: resolver),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .aaaa, name: "web.mesh", from: resolver),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .a, name: "web.mesh", from: resolver),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .aaaa, name: "web.mesh", from: other),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .aaaa, name: "db.mesh", from: resolver),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .aaaa, name: "web.mesh", from: resolver),
+            questions.recordQueryAndCheckIfPairedAAAA(kind: .aaaa, name: "web.mesh", from: resolver),
         ]
         #expect(answers == [false, false, false, false, true, false])
     }
@@ -26,10 +26,13 @@ struct PairedQuestionsTests {
     func limit() {
         var questions = DualStackQueryDetector()
         for port in 0...Limits.pairedQuestionsMaximum {
-            _ = questions.recordAndCheckPaired(.a, "web.mesh", from: Endpoint(resolver.address, UInt16(port)))
+            _ = questions.recordQueryAndCheckIfPairedAAAA(
+                kind: .a, name: "web.mesh", from: Endpoint(resolver.address, UInt16(port)))
         }
-        let oldest = questions.recordAndCheckPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 0))
-        let next = questions.recordAndCheckPaired(.aaaa, "web.mesh", from: Endpoint(resolver.address, 1))
+        let oldest = questions.recordQueryAndCheckIfPairedAAAA(
+            kind: .aaaa, name: "web.mesh", from: Endpoint(resolver.address, 0))
+        let next = questions.recordQueryAndCheckIfPairedAAAA(
+            kind: .aaaa, name: "web.mesh", from: Endpoint(resolver.address, 1))
         #expect(!oldest && next)
     }
 }

@@ -13,7 +13,7 @@ struct RangeChoiceTests {
         var choice = AddressRangeSelector(configuration)
         choice.hostNetworks = try host.map { try IPNetwork(parsing: $0) }
         change(&choice)
-        #expect(LaunchAddressRanges(file: choice.ranges.fileContents) == choice.ranges)
+        #expect(InstanceAddressRanges(file: choice.ranges.fileContents) == choice.ranges)
         return "\(choice.ranges.own)" + (choice.ranges.alias.map { " and \($0)" } ?? "")
     }
 
@@ -46,7 +46,7 @@ struct RangeChoiceTests {
         #expect(
             try ranges { ($0.kept, $0.configuration.network.addresses) = (.usual, .range(.original)) }
                 == "198.18.0.0/15")
-        #expect(LaunchAddressRanges(file: nil) == LaunchAddressRanges(.original))
+        #expect(InstanceAddressRanges(file: nil) == InstanceAddressRanges(.original))
     }
 
     @Test(

@@ -38,8 +38,10 @@ import Workloads
         let assigned = table.assignAddress(to: name(1))
         let address = try #require(assigned).address
         #expect(table.workload(at: address) == name(1))
-        #expect(table.workload(at: VirtualAddressTable.loopbackSourceAddress(of: address)) == name(1))
-        #expect(VirtualAddressTable.loopbackSourceAddress(of: address) >> 16 == 0xC613)
+        #expect(
+            table.workload(at: VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address)) == name(1)
+        )
+        #expect(VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address) >> 16 == 0xC613)
         #expect(table.workload(at: 0xC612_0035) == nil)
     }
 

@@ -33,10 +33,10 @@ struct DiscoveryTests {
             let header: [UInt8] = [0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]
             return header + [1, 0x80, 0, 0, 12, bit, 1, 0xC0, 12, 0, 1, bit, 1]
         }
-        #expect(MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(query(0x80)) == query(0))
+        #expect(MulticastDiscoveryGroup.mdns.queryRequestingMulticastAnswers(query(0x80)) == query(0))
         for count in query(0).indices {
             #expect(
-                MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(Array(query(0x80).prefix(count)))
+                MulticastDiscoveryGroup.mdns.queryRequestingMulticastAnswers(Array(query(0x80).prefix(count)))
                     .count == count)
         }
     }
@@ -53,7 +53,7 @@ struct DiscoveryTests {
                 guard let read = DiscoveryDatagram(packet: bytes) else { return }
                 precondition(DiscoveryDatagram(packet: read.packet) == read)
                 precondition(
-                    MulticastDiscoveryGroup.mdns.requestingMulticastAnswers(read.data).count
+                    MulticastDiscoveryGroup.mdns.queryRequestingMulticastAnswers(read.data).count
                         == read.data.count)
                 precondition(
                     MulticastDiscoveryGroup.mdns.replacingAddress(

@@ -57,10 +57,10 @@ import Workloads
         web.serves = [ServicePort(8080, .tcp)]
         web.accepts = [.init(from: try WorkloadName(namespace: "shop", name: "client").pattern, ports: [])]
         let published = [try PortPublication(parsing: "127.0.0.1:9000:9000")]
-        web.allowCalls(from: .gateway, for: published)
+        web.allowCallsToPublishedPorts(from: .gateway, publications: published)
         #expect(web.accepts.map(\.ports) == [[8080], [9000]] && web.contradictions().isEmpty)
         let once = web
-        web.allowCalls(from: .gateway, for: published)
+        web.allowCallsToPublishedPorts(from: .gateway, publications: published)
         #expect(web == once)
     }
 }

@@ -115,12 +115,13 @@ struct PublicationTests {
         "each client gets a substitute address, and the least recently used one is reassigned when all are taken"
     )
     func substitutes() throws {
-        var substitutes = SubstituteClientAddresses()
-        let clients = (0..<UInt32(SubstituteClientAddresses.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
-        let first = clients.map { substitutes.assignAddress(for: $0) }
-        #expect(Set(first).count == SubstituteClientAddresses.count && first[0].description == "198.19.255.1")
-        #expect(substitutes.assignAddress(for: clients[0]) == first[0])
-        #expect(substitutes.assignAddress(for: IPAddress(v4: 7)) == first[1])
+        var substitutes = SubstituteClientAddressPool()
+        let clients = (0..<UInt32(SubstituteClientAddressPool.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
+        let first = clients.map { substitutes.assignSubstituteAddress(for: $0) }
+        #expect(
+            Set(first).count == SubstituteClientAddressPool.count && first[0].description == "198.19.255.1")
+        #expect(substitutes.assignSubstituteAddress(for: clients[0]) == first[0])
+        #expect(substitutes.assignSubstituteAddress(for: IPAddress(v4: 7)) == first[1])
         #expect(substitutes.all.contains { $0.address == first[1] && $0.client == IPAddress(v4: 7) })
     }
 }

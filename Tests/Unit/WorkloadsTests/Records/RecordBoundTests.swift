@@ -5,7 +5,7 @@ import Workloads
 
 @Suite("What is kept of records")
 struct RecordBoundTests {
-    private typealias Series = RecordRetentionPlanner.InstanceRecords
+    private typealias Series = FlowRecordCleanupPlanner.InstanceRecordFiles
 
     private static let now: Int64 = 1_800_000_000
 
@@ -18,8 +18,9 @@ struct RecordBoundTests {
             isRunning: isRunning)
     }
 
-    private func over(_ all: [Series], _ bounds: [String: RecordRetention] = [:]) -> [String] {
-        RecordRetentionPlanner(bounds: bounds).recordsToRemove(all, at: RecordBoundTests.now).map(\.instance)
+    private func over(_ all: [Series], _ bounds: [String: FlowRecordRetentionLimits] = [:]) -> [String] {
+        FlowRecordCleanupPlanner(bounds: bounds).recordsToRemove(all, at: RecordBoundTests.now).map(
+            \.instance)
     }
 
     @Test("a workload's newest records are kept, up to its bound, and those of what runs in any case")
@@ -32,7 +33,7 @@ struct RecordBoundTests {
         ]
         #expect(over(all) == ["big", "old"])
         #expect(over(all.filter { $0.instance != "big" }) == [])
-        #expect(over(all, ["a/web": RecordRetention(bytes: 130 << 20)]) == [])
+        #expect(over(all, ["a/web": FlowRecordRetentionLimits(bytes: 130 << 20)]) == [])
         // At the bound, and one byte past it.
         #expect(over([RecordBoundTests.series("a", mebibytes: 128)]) == [])
         var one = RecordBoundTests.series("a", mebibytes: 128)
@@ -46,7 +47,8 @@ struct RecordBoundTests {
         #expect(over([RecordBoundTests.series("a", age: 90 * day)]) == [])
         #expect(over([RecordBoundTests.series("a", age: 90 * day + 1)]) == ["a"])
         #expect(
-            over([RecordBoundTests.series("a", age: 2 * day)], ["a/web": RecordRetention(days: 1)]) == ["a"])
+            over([RecordBoundTests.series("a", age: 2 * day)], ["a/web": FlowRecordRetentionLimits(days: 1)])
+                == ["a"])
         let launches = (0...Limits.recordSeriesMaximum).map {
             RecordBoundTests.series("\($0)", age: Int64($0), mebibytes: 0)
         }
@@ -59,12 +61,12 @@ struct RecordBoundTests {
             RecordBoundTests.series("\($0)", age: Int64($0), mebibytes: 64, of: "a/w\($0)")
         }
         #expect(over(all) == ["16", "17", "18", "19"])
-        #expect(over(all, ["a/w19": RecordRetention(bytes: 1 << 30)]) == ["16", "17", "18"])
+        #expect(over(all, ["a/w19": FlowRecordRetentionLimits(bytes: 1 << 30)]) == ["16", "17", "18"])
     }
 
     @Test("what is removed is told a line for each workload")
     func removals() {
-        let removed = RecordRemovalSummary.summarize([
+        let removed = RemovedFlowRecordsSummary.summariesPerWorkload(of: [
             RecordBoundTests.series("a", age: 5), RecordBoundTests.series("b", age: 3),
             RecordBoundTests.series("c", of: "a/db"),
         ])

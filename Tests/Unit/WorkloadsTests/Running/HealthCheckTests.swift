@@ -69,7 +69,7 @@ import Testing
 
     @Test("intervals, timeouts and retries have their least and most")
     func limits() {
-        var check = HealthCheck(test: .probe(ServiceProbe(port: 1, path: nil)))
+        var check = HealthCheck(test: .probe(HealthCheckPortProbe(port: 1, path: nil)))
         check.interval = Limits.healthIntervalMinimum
         check.retries = Limits.healthRetriesMaximum
         #expect(check.validationError == nil)

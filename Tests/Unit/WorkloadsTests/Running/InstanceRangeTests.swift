@@ -59,8 +59,8 @@ import Testing
     func digests() throws {
         let one = "sha256:" + String(repeating: "a", count: 64)
         let other = "sha256:" + String(repeating: "b", count: 64)
-        let web = try ImageName(parsing: "nginx")
-        let page = try ImageName(parsing: "ghcr.io/a/page:1")
+        let web = try ContainerImageName(parsing: "nginx")
+        let page = try ContainerImageName(parsing: "ghcr.io/a/page:1")
         var digests = ImageDigests()
         #expect(digests.isEmpty)
         (digests[web], digests[page]) = (one, other)

@@ -29,7 +29,7 @@ final class ScanSession {
     init(into store: SnapshotStore, of roots: [SnapshotRoot]) throws {
         self.store = store
         mode = store.purpose == .own ? .stay : store.purpose == .live ? .live : .once
-        if mode == .stay, let socket = Socket.connected(to: socketPath, .datagrams, isBlocking: true) {
+        if mode == .stay, let socket = Socket.makeConnected(to: socketPath, .datagrams, isBlocking: true) {
             defer { close(socket) }
             if (try? beginSession(roots, workerSocket: socket)) != nil { return }
         }
@@ -61,8 +61,10 @@ final class ScanSession {
     }
 
     private func makePersistentSockets() -> (Int32, Int32)? {
-        guard let bound = Socket.bound(to: socketPath, .datagrams, isBlocking: true) else { return nil }
-        if let own = Socket.connected(to: socketPath, .datagrams, isBlocking: true) { return (own, bound) }
+        guard let bound = Socket.makeBound(to: socketPath, .datagrams, isBlocking: true) else { return nil }
+        if let own = Socket.makeConnected(to: socketPath, .datagrams, isBlocking: true) {
+            return (own, bound)
+        }
         close(bound)
         return nil
     }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct NetworkMembership: Hashable, Sendable {
+package struct ComposeNetworkMembership: Hashable, Sendable {
     /// The network's Docker name, such as `proxy` or `shop_default`.
     package var network: String
     /// Whether the compose file names the network explicitly, with `name` or `external`. Otherwise the name is derived from the
@@ -23,7 +23,7 @@ package struct NetworkMembership: Hashable, Sendable {
 
     /// Returns whether both memberships are in the same network. Equal network names don't count if both were derived from
     /// project names rather than given explicitly.
-    package func sharesNetwork(_ other: NetworkMembership) -> Bool {
+    package func sharesNetwork(_ other: ComposeNetworkMembership) -> Bool {
         network == other.network && (isNamed || other.isNamed)
     }
 

@@ -1,6 +1,6 @@
 // The virtual network that the user-space stack emulates, and the classification of addresses outside it.
 
-package enum EmulatedNetwork {
+package enum UserSpaceStackNetwork {
     /// The MTU. Above 21,885 bytes, libslirp, which has no window scaling, stops sending window updates.
     package static let transmissionUnit = 16_384
 }

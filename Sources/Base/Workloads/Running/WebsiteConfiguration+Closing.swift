@@ -3,7 +3,7 @@
 
 import Primitives
 
-extension Site {
+extension WebsiteConfiguration {
     /// A network that matches no client. Earlier releases support the `from` key too, so their hosts also deny all clients of a
     /// site that is restricted to this network.
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
@@ -11,15 +11,15 @@ extension Site {
     /// Whether the site restricts access, by client network, password or login.
     package var hasAccessControl: Bool { !from.isEmpty || !passwords.isEmpty || !login.isEmpty }
 
-    package var deniesAllClients: Bool { from == [Site.nobody] }
+    package var deniesAllClients: Bool { from == [WebsiteConfiguration.nobody] }
 
     /// A site with the same names and path that rejects all clients.
-    package var denyingAllClients: Site {
-        var site = Site()
+    package var denyingAllClients: WebsiteConfiguration {
+        var site = WebsiteConfiguration()
         site.names = names
         site.path = path
         site.isExact = isExact
-        site.from = [Site.nobody]
+        site.from = [WebsiteConfiguration.nobody]
         site.authority = "none"
         site.port = 80
         return site

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 /// Identifies one instance for addressing. Every sidecar hashes the tag with the workload's name, and so computes the same address.
-package struct InstanceAddressTag: Hashable, Comparable, Sendable {
+package struct InstanceAddressHashInput: Hashable, Comparable, Sendable {
     /// The instance's 1-based slot number, or its host's name. A replacement for the instance has the same label.
     package let label: String
     /// The salt of the address hash, which `mesh apply` chooses so that addresses don't collide.
@@ -14,7 +14,7 @@ package struct InstanceAddressTag: Hashable, Comparable, Sendable {
     package static let labelBytesMaximum = 60
 
     package init(label: String, salt: UInt16) {
-        self.label = String(label.prefix(InstanceAddressTag.labelBytesMaximum))
+        self.label = String(label.prefix(InstanceAddressHashInput.labelBytesMaximum))
         self.salt = salt
     }
 
@@ -23,15 +23,15 @@ package struct InstanceAddressTag: Hashable, Comparable, Sendable {
             && text.utf8.allSatisfy { (0x61...0x7A).contains($0) || (0x30...0x39).contains($0) || $0 == 0x2D }
     }
 
-    package static func < (left: InstanceAddressTag, right: InstanceAddressTag) -> Bool {
+    package static func < (left: InstanceAddressHashInput, right: InstanceAddressHashInput) -> Bool {
         (left.label, left.salt) < (right.label, right.salt)
     }
 }
 
 /// An instance's addressing information. The runner passes it to the launcher, the launcher to the sidecar, and the sidecar to
 /// its peers.
-package struct InstanceAddressInfo: Hashable, Sendable {
-    package var tag: InstanceAddressTag
+package struct InstanceAddressAndDNSInfo: Hashable, Sendable {
+    package var tag: InstanceAddressHashInput
     /// The DNS names that resolve to a list of the workload's instances, each given by its first label. The entry `anyName`
     /// matches all names.
     package var listNames: [String]
@@ -43,9 +43,9 @@ package struct InstanceAddressInfo: Hashable, Sendable {
     /// the file, and their instances use the workload's address.
     package static let fileName = "address"
 
-    package init(_ tag: InstanceAddressTag, listNames: [String] = []) {
+    package init(_ tag: InstanceAddressHashInput, listNames: [String] = []) {
         self.tag = tag
-        self.listNames = Array(listNames.prefix(InstanceAddressInfo.listNamesMaximum))
+        self.listNames = Array(listNames.prefix(InstanceAddressAndDNSInfo.listNamesMaximum))
     }
 
     /// The label, salt and list names, separated by spaces.
@@ -57,21 +57,22 @@ package struct InstanceAddressInfo: Hashable, Sendable {
         let words: [String] = bytes.prefix(2_048).split(separator: UInt8(ascii: " ")).map {
             String(decoding: $0, as: UTF8.self)
         }
-        guard words.count >= 2, InstanceAddressTag.isValidLabel(words[0]), let salt = UInt16(words[1]) else {
+        guard words.count >= 2, InstanceAddressHashInput.isValidLabel(words[0]), let salt = UInt16(words[1])
+        else {
             return nil
         }
-        self.init(InstanceAddressTag(label: words[0], salt: salt), listNames: Array(words.dropFirst(2)))
+        self.init(InstanceAddressHashInput(label: words[0], salt: salt), listNames: Array(words.dropFirst(2)))
     }
 
     /// Returns whether the DNS name `name` resolves to a list of the workload's instances.
-    package func isInstanceListName(_ name: String) -> Bool {
+    package func resolvesToInstanceList(dnsName name: String) -> Bool {
         let first = String(name.prefix { $0 != "." })
-        return listNames.contains { $0 == InstanceAddressInfo.anyName || $0 == first }
+        return listNames.contains { $0 == InstanceAddressAndDNSInfo.anyName || $0 == first }
     }
 }
 
 /// How a deployment order assigns addresses to its instances.
-package enum InstanceAddressing: Hashable, Sendable {
+package enum InstanceAddressingMode: Hashable, Sendable {
     /// All instances share the workload's address.
     case shared
     case own(salt: UInt16, listNames: [String])
@@ -99,15 +100,16 @@ extension WorkloadSpec {
     /// - Parameters:
     ///   - number: the instance's 0-based slot number.
     ///   - host: the host's name; nil outside a domain.
-    package func addressInfo(ofInstance number: UInt32, on host: String?) -> InstanceAddressInfo? {
+    package func instanceAddressInfo(forSlot number: UInt32, on host: String?) -> InstanceAddressAndDNSInfo? {
         guard case .own(let salt, let listNames)? = addressing else { return nil }
         let label: String = (placement.count == .eachHost ? host : nil) ?? "\(UInt64(number) + 1)"
-        return InstanceAddressInfo(InstanceAddressTag(label: label, salt: salt), listNames: listNames)
+        return InstanceAddressAndDNSInfo(
+            InstanceAddressHashInput(label: label, salt: salt), listNames: listNames)
     }
 
     /// Returns whether the two specs give their instances different addresses or list names, which can change only by a restart.
     package func hasDifferentInstanceAddresses(from other: WorkloadSpec) -> Bool {
-        addressInfo(ofInstance: 0, on: "host") != other.addressInfo(ofInstance: 0, on: "host")
+        instanceAddressInfo(forSlot: 0, on: "host") != other.instanceAddressInfo(forSlot: 0, on: "host")
     }
 }
 

@@ -1,5 +1,5 @@
-/// The error type of a structure that is decoded as `VersionedFields`. Every such structure can fail in these four ways.
-package protocol VersionedFieldsError: Error {
+/// The error type of a structure that is decoded as `VersionedCBORFields`. Every such structure can fail in these four ways.
+package protocol VersionedFieldsDecodingError: Error {
     static func malformed(_ error: CBORError) -> Self
     /// A field is missing, has the wrong type or an invalid value, or exceeds its limit.
     static func invalid(field: String) -> Self
@@ -7,7 +7,7 @@ package protocol VersionedFieldsError: Error {
     static func needsReader(version: UInt64) -> Self
 }
 
-extension VersionedFieldsError {
+extension VersionedFieldsDecodingError {
     package init(_ error: CBORError) {
         if case .unexpected(let field) = error {
             self = .invalid(field: field)
@@ -16,7 +16,7 @@ extension VersionedFieldsError {
         }
     }
 
-    package init(_ refusal: VersionedFields.DecodingFailure) {
+    package init(_ refusal: VersionedCBORFields.DecodingFailure) {
         switch refusal {
         case .needsReader(let version): self = .needsReader(version: version)
         case .unknownCriticalField(let key): self = .unknownCriticalField(key)

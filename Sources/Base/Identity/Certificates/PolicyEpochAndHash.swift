@@ -1,7 +1,7 @@
 import Primitives
 
 /// Identifies the newest signed policy that a sidecar holds, by its epoch and hash.
-package struct PolicyHead: Hashable, Sendable, CustomStringConvertible {
+package struct PolicyEpochAndHash: Hashable, Sendable, CustomStringConvertible {
     package let epoch: UInt64
     /// The policy's 32-byte hash.
     package let hash: [UInt8]
@@ -19,7 +19,9 @@ package struct PolicyHead: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Returns the head that applies before any policy is signed: epoch 0, with the domain's id as the hash.
-    package static func initial(of domain: TrustDomainID) -> PolicyHead { PolicyHead(domain: domain) }
+    package static func initial(of domain: TrustDomainID) -> PolicyEpochAndHash {
+        PolicyEpochAndHash(domain: domain)
+    }
 
     package var description: String { "\(epoch)/\(hash.prefix(4).hex)" }
 }

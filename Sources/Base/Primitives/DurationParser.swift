@@ -1,5 +1,5 @@
 /// Parses durations such as `1m30s`. Docker, systemd and mesh's policies all use this grammar, with different units and limits.
-package enum DurationText {
+package enum DurationParser {
     /// Returns the duration in milliseconds, or nil if the text isn't a sequence of numbers with units. Spaces are ignored.
     ///
     /// - Parameter units: the milliseconds of each unit, by name. An entry with an empty name allows a number without a unit.

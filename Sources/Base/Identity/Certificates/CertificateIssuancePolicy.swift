@@ -23,9 +23,9 @@
 
 import Primitives
 
-package struct IssuerPolicy: Sendable {
+package struct CertificateIssuancePolicy: Sendable {
     /// A requesting process, identified by the number under which the I/O layer watches it.
-    package struct Process: Hashable, Sendable {
+    package struct RequesterProcess: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
     }
@@ -38,7 +38,7 @@ package struct IssuerPolicy: Sendable {
         /// Whether a user started the instance with `--join`.
         var hasJoined = false
         var isDraining = false
-        var processes: Set<Process> = []
+        var processes: Set<RequesterProcess> = []
     }
 
     private let ownUserID: UInt32
@@ -48,12 +48,12 @@ package struct IssuerPolicy: Sendable {
     let grantsMaximum: Int
     /// The newest policy version that the issuer has persisted; nil before the first policy. The issuer sends this version with
     /// each certificate, so that a new sidecar can't be given an older policy.
-    package var policyHead: PolicyHead?
+    package var policyHead: PolicyEpochAndHash?
     /// The rules that say which user may run which workloads. Set if the issuer serves all users of the host. Nil if other users
     /// get certificates only for the workload names that a launcher has granted them.
     package var userNames: UserWorkloadRules?
     var instances: [InstanceID: LiveInstance] = [:]
-    var grants: [WorkloadNameGrant: Set<Process>] = [:]
+    var grants: [RunAsWorkloadGrant: Set<RequesterProcess>] = [:]
 
     package init(
         ownUserID: UInt32, isSystem: Bool, leafLifetime: MonotonicTime.Duration = Limits.leafLifetime,
@@ -75,16 +75,17 @@ package struct IssuerPolicy: Sendable {
     ///   - userID: the requesting process's user, as reported by the kernel.
     ///   - serial: a random serial number for the certificate.
     package mutating func issueOrRefuseCertificate(
-        _ request: IssuerRequest, from process: Process, userID: UInt32, domain: IssuerKeyMaterial,
+        _ request: IssuerRequest, from process: RequesterProcess, userID: UInt32, domain: IssuerKeyMaterial,
         at now: WallTime, serial: UInt64
-    ) -> IssuerAnswer {
-        if let reason = refusalReason(of: request, userID: userID, domain: domain, at: now) {
+    ) -> IssuerResponse {
+        if let reason = reasonToRefuseCertificate(for: request, userID: userID, keyMaterial: domain, at: now)
+        {
             return .refused(reason)
         }
         let leaf: Certificate
         do {
-            leaf = try certificateContents(
-                for: request, userID: userID, domain: domain, at: now, serial: serial
+            leaf = try makeCertificateContents(
+                for: request, userID: userID, keyMaterial: domain, at: now, serial: serial
             )
             .signed(by: domain.issuerKey)
         } catch {
@@ -108,8 +109,8 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Returns why the request must be refused and how to fix that, or nil if it is acceptable.
-    private func refusalReason(
-        of request: IssuerRequest, userID: UInt32, domain: IssuerKeyMaterial, at now: WallTime
+    private func reasonToRefuseCertificate(
+        for request: IssuerRequest, userID: UInt32, keyMaterial domain: IssuerKeyMaterial, at now: WallTime
     ) -> String? {
         let issuer = domain.issuerCertificate
         guard now < issuer.notAfter, now >= issuer.notBefore else {
@@ -130,7 +131,7 @@ package struct IssuerPolicy: Sendable {
         case .workload(let workload):
             let isOwn = userID == ownUserID || (isSystem && userID == 0)
             guard
-                isOwn || isGranted(workload, to: userID)
+                isOwn || isWorkloadNameGranted(workload, toUser: userID)
                     || userNames?.permits(workload, userID: userID) == true
             else {
                 if let userNames { return userNames.refusalMessage(of: workload, userID: userID) }
@@ -140,11 +141,11 @@ package struct IssuerPolicy: Sendable {
             guard issuer.names.contains(where: { $0.matches(workload) }) else {
                 return "this host's issuer may not issue a certificate for \(workload)"
             }
-            return conflictReason(of: request, workload)
+            return instanceConflictReason(for: request, workload: workload)
         }
     }
 
-    private func conflictReason(of request: IssuerRequest, _ workload: WorkloadName) -> String? {
+    private func instanceConflictReason(for request: IssuerRequest, workload: WorkloadName) -> String? {
         guard let known = instances[request.instance] else {
             guard instances.count < instancesMaximum else {
                 return "too many running instances (limit \(instancesMaximum))"
@@ -166,8 +167,8 @@ package struct IssuerPolicy: Sendable {
         return nil
     }
 
-    private func certificateContents(
-        for request: IssuerRequest, userID: UInt32, domain: IssuerKeyMaterial, at now: WallTime,
+    private func makeCertificateContents(
+        for request: IssuerRequest, userID: UInt32, keyMaterial domain: IssuerKeyMaterial, at now: WallTime,
         serial: UInt64
     ) -> CertificateContents {
         let issuer = domain.issuerCertificate
@@ -185,28 +186,31 @@ package struct IssuerPolicy: Sendable {
             return contents
         }
         contents.workloadVersion = request.workloadVersion
-        contents.executable = executableField(for: request, workload, userID: userID)
+        contents.executable = attestedExecutable(for: request, workload: workload, userID: userID)
         guard request.isNamed else { return contents }
-        if request.serves { contents.topics = [TopicName.service(workload)] }
+        if request.serves { contents.topics = [TopicName.serviceTopic(for: workload)] }
         if let slot = request.replicaSlot {
-            contents.topics += [TopicName.state(workload), TopicName.channels(workload.namespace)]
+            contents.topics += [
+                TopicName.stateTopic(for: workload),
+                TopicName.channelsTopic(forNamespace: workload.namespace),
+            ]
             contents.replica = .init(
-                group: ReplicaGroupID.eventual(of: workload, in: domain.bundle.id), slot: slot)
+                group: ReplicaGroupID.forEventualState(of: workload, in: domain.bundle.id), slot: slot)
         }
         return contents
     }
 
     // MARK: Grants and process exits
 
-    private func isGranted(_ workload: WorkloadName, to userID: UInt32) -> Bool {
+    private func isWorkloadNameGranted(_ workload: WorkloadName, toUser userID: UInt32) -> Bool {
         isSystem && grants.keys.contains { $0.userID == userID && $0.workload == workload }
     }
 
     /// Returns the certificate field with the executable's digest. The issuer attests to the digest only if a root launcher has
     /// granted the workload name to this user for the same executable. The request alone isn't proof, because the user's own
     /// processes, including the sidecar, could claim any digest.
-    private func executableField(
-        for request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
+    private func attestedExecutable(
+        for request: IssuerRequest, workload: WorkloadName, userID: UInt32
     ) -> CertificateContents.AttestedExecutable? {
         guard let digest = request.executableDigest else { return nil }
         let said = GrantedExecutable(digest: digest, interpreter: request.interpreter)
@@ -220,8 +224,8 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Records a grant. Returns the reason if it is rejected, or nil if it is accepted.
-    package mutating func recordGrantOrRefusal(
-        _ grant: WorkloadNameGrant, from process: Process, userID: UInt32
+    package mutating func recordGrantOrReturnRefusal(
+        _ grant: RunAsWorkloadGrant, from process: RequesterProcess, userID: UInt32
     ) -> String? {
         guard isSystem else {
             return "only root's issuer can grant workload names to other users"
@@ -237,7 +241,7 @@ package struct IssuerPolicy: Sendable {
     }
 
     /// Handles a process's exit: drops its grants, and the instances for which it was the last process.
-    package mutating func handleProcessExit(_ process: Process) {
+    package mutating func handleProcessExit(_ process: RequesterProcess) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)
             if instance.processes.count == 1 { instances[id] = nil }

@@ -5,7 +5,7 @@
 
 import Primitives
 
-package struct ManagerStatement: Hashable, Sendable {
+package struct ManagerChangeStatement: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
         /// The host is admitted as a manager, and its root certificate is trusted.
         case admission = 1
@@ -46,7 +46,7 @@ package struct ManagerStatement: Hashable, Sendable {
         _ kind: Kind, root: Certificate, host: String, hostKeyID: [UInt8], kept: Set<[UInt8]> = [],
         signedBy key: SigningKeyPair
     ) throws(CertificateError) {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[FieldKey.kind] = .unsigned(kind.rawValue)
         written.known[FieldKey.root] = .bytes(root.encoded)
         written.known[FieldKey.host] = .text(host)
@@ -63,7 +63,7 @@ package struct ManagerStatement: Hashable, Sendable {
         do { signed = try SignedBytes(canonical: bytes) } catch { throw CertificateError(error) }
         let fields: CBORFields
         do {
-            fields = try VersionedFields(
+            fields = try VersionedCBORFields(
                 canonical: signed.body, of: "statement", keys: FieldKey.kind...FieldKey.kept
             )
             .known

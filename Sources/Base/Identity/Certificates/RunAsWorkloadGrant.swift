@@ -4,7 +4,7 @@ import Primitives
 
 /// Lets a user request certificates for `workload` while the granting process is running. A launcher that runs as root sends a
 /// grant before it switches to that user. The issuer accepts grants only from root, and only in system mode.
-package struct WorkloadNameGrant: Hashable, Sendable {
+package struct RunAsWorkloadGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName
     /// The executable that the launcher, running as root, is about to execute. The hash is computed from the launcher's open
@@ -19,14 +19,15 @@ package struct WorkloadNameGrant: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         CBOR.array([
-            .unsigned(WorkloadNameGrant.kind), .unsigned(UInt64(userID)), .text(workload.namespace),
+            .unsigned(RunAsWorkloadGrant.kind), .unsigned(UInt64(userID)), .text(workload.namespace),
             .text(workload.name), executable?.item ?? .null,
         ]).encoded()
     }
 
     /// Decodes a grant. Returns nil if the message is malformed or is something else, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
-        guard let (kind, fields) = try? CBORFields.decodeMessage(bytes), kind == WorkloadNameGrant.kind else {
+        guard let (kind, fields) = try? CBORFields.decodeMessage(bytes), kind == RunAsWorkloadGrant.kind
+        else {
             return nil
         }
         try? self.init(
@@ -34,7 +35,7 @@ package struct WorkloadNameGrant: Hashable, Sendable {
             executable: fields.optionalValue(3, as: GrantedExecutable.init))
     }
 
-    /// The reply to an accepted grant. A rejected grant gets `IssuerAnswer.refused`.
+    /// The reply to an accepted grant. A rejected grant gets `IssuerResponse.refused`.
     package static let taken = CBOR.array([.unsigned(kind)]).encoded()
 
     private static let kind: UInt64 = 1

@@ -10,7 +10,7 @@
 //     - preserves every other unknown field, and with it the structure's exact encoding.
 
 /// The two format versions in an encoded structure: the version of its writer, and the lowest version that a reader must have.
-package struct StructureVersion: Hashable, Sendable {
+package struct WireFormatVersion: Hashable, Sendable {
     /// The format version that this code writes, which is also the highest minimum reader version that it accepts.
     package static let current: UInt64 = 1
 
@@ -23,7 +23,7 @@ package struct StructureVersion: Hashable, Sendable {
     }
 }
 
-package struct VersionedFields: Sendable {
+package struct VersionedCBORFields: Sendable {
     package enum FieldKey {
         package static let version: UInt64 = 0
         package static let minimumReader: UInt64 = 1
@@ -37,11 +37,11 @@ package struct VersionedFields: Sendable {
 
     /// The fields that this reader knows, including the two version fields.
     package var known: CBORFields
-    package let version: StructureVersion
+    package let version: WireFormatVersion
     /// The unknown fields, unchanged.
     package let unknown: [CBOR.Pair]
 
-    package init(version: StructureVersion = StructureVersion(), unknown: [CBOR.Pair] = []) {
+    package init(version: WireFormatVersion = WireFormatVersion(), unknown: [CBOR.Pair] = []) {
         self.version = version
         self.unknown = unknown
         known = CBORFields()
@@ -58,14 +58,14 @@ package struct VersionedFields: Sendable {
         canonical bytes: [UInt8], of structure: String, keys: ClosedRange<UInt64>, later: Set<UInt64> = []
     ) throws(DecodingFailure) {
         let fields: CBORFields
-        let version: StructureVersion
+        let version: WireFormatVersion
         do {
             fields = try CBORFields(try CBOR(canonical: bytes), of: structure)
-            version = StructureVersion(
+            version = WireFormatVersion(
                 writer: try fields.unsigned(FieldKey.version, "version"),
                 minimumReader: try fields.unsigned(FieldKey.minimumReader, "minimum reader"))
         } catch { throw .malformed(error) }
-        guard version.minimumReader <= StructureVersion.current else {
+        guard version.minimumReader <= WireFormatVersion.current else {
             throw .needsReader(version: version.minimumReader)
         }
         var unknown: [CBOR.Pair] = []

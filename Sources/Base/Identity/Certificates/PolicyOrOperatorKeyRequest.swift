@@ -7,7 +7,7 @@
 import Primitives
 
 /// A request for the certificate of a policy key or an operator key. It is signed with that key, as proof of possession.
-package struct OperatingKeyRequest: Hashable, Sendable {
+package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
     /// The requester's trust domain. A root signs only for its own domain.
     package let domain: TrustDomainID
     package let key: SigningPublicKey
@@ -47,7 +47,7 @@ package struct OperatingKeyRequest: Hashable, Sendable {
     ///   - key: the key pair to be certified, which signs the request. The public key must be `self.key`.
     ///   - issuer: the host's issuer key pair, which signs `self.key`. The public key must be `host`.
     package func signed(by key: SigningKeyPair, hostIssuer issuer: SigningKeyPair? = nil) -> [UInt8] {
-        var written = VersionedFields()
+        var written = VersionedCBORFields()
         written.known[FieldKey.domain] = .bytes(domain.bytes)
         written.known[FieldKey.key] = .bytes(self.key.bytes)
         if let host, let issuer {
@@ -73,14 +73,16 @@ package struct OperatingKeyRequest: Hashable, Sendable {
             let former =
                 fields[FieldKey.former] == nil ? nil : try fields.bytes(FieldKey.former, "former certificate")
             self.init(
-                domain: domain, key: key, host: try OperatingKeyRequest.verifiedHostKey(fields, of: key),
+                domain: domain, key: key,
+                host: try PolicyOrOperatorKeyRequest.decodeAndVerifyHostIssuerKey(
+                    from: fields, endorsing: key),
                 kind: kind.flatMap(CertificateContents.Kind.init),
                 former: former.flatMap { try? Certificate(canonical: $0) })
         } catch { throw CertificateError(error) }
     }
 
-    private static func verifiedHostKey(
-        _ fields: CBORFields, of key: SigningPublicKey
+    private static func decodeAndVerifyHostIssuerKey(
+        from fields: CBORFields, endorsing key: SigningPublicKey
     ) throws(CBORError) -> SigningPublicKey? {
         guard fields.has(FieldKey.host) else { return nil }
         let word = try SignedBytes(canonical: try fields.bytes(FieldKey.word, "host's signature"))

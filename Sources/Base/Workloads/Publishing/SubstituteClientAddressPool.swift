@@ -5,7 +5,7 @@
 import Identity
 import Primitives
 
-package struct SubstituteClientAddresses: Sendable {
+package struct SubstituteClientAddressPool: Sendable {
     /// The base of the IPv4 substitute addresses, 198.19.255.0.
     package static let base: UInt32 = 0xC613_FF00
     package static let count = 254
@@ -24,14 +24,14 @@ package struct SubstituteClientAddresses: Sendable {
 
     /// Returns the client's substitute address. It stays the same while the client is among the 254 most recent, and is reused
     /// after that.
-    package mutating func assignAddress(for client: IPAddress) -> IPAddress {
+    package mutating func assignSubstituteAddress(for client: IPAddress) -> IPAddress {
         uses += 1
         if let number = numbers[client] {
             clients[number].lastUse = uses
-            return SubstituteClientAddresses.address(atIndex: number)
+            return SubstituteClientAddressPool.address(atIndex: number)
         }
         var number = clients.count
-        if number < SubstituteClientAddresses.count {
+        if number < SubstituteClientAddressPool.count {
             clients.append((client, uses))
         } else {
             number = clients.indices.min { clients[$0].lastUse < clients[$1].lastUse } ?? 0
@@ -39,13 +39,13 @@ package struct SubstituteClientAddresses: Sendable {
             clients[number] = (client, uses)
         }
         numbers[client] = number
-        return SubstituteClientAddresses.address(atIndex: number)
+        return SubstituteClientAddressPool.address(atIndex: number)
     }
 
     /// Each substitute address in use, with the real address of its client.
     package var all: [(address: IPAddress, client: IPAddress)] {
         clients.enumerated().map {
-            (SubstituteClientAddresses.address(atIndex: $0.offset), $0.element.address)
+            (SubstituteClientAddressPool.address(atIndex: $0.offset), $0.element.address)
         }
     }
 

@@ -4,7 +4,7 @@
 import Identity
 import Primitives
 
-package struct Site: Hashable, Sendable {
+package struct WebsiteConfiguration: Hashable, Sendable {
     /// The source of a site's TLS certificates.
     package enum CertificateSource: Hashable, Sendable {
         /// No certificate: the site uses plain HTTP.
@@ -65,7 +65,7 @@ package struct Site: Hashable, Sendable {
         "internal", "local", "localhost", "lan", "home", "arpa", "test", "example",
     ]
 
-    package func certificateSource(forName name: String) -> CertificateSource {
+    package func tlsCertificateSource(forHostName name: String) -> CertificateSource {
         if plainNames.contains(name) { return .none }
         if files["certificate"] != nil { return .files }
         switch authority {
@@ -73,18 +73,20 @@ package struct Site: Hashable, Sendable {
         case "own": return .own
         case "":
             let labels = name.split(separator: ".")
-            let isPrivate = labels.count < 2 || Site.privateEndings.contains(String(labels[labels.count - 1]))
-            return isPrivate ? .own : .acme(Site.letsEncrypt)
+            let isPrivate =
+                labels.count < 2
+                || WebsiteConfiguration.privateEndings.contains(String(labels[labels.count - 1]))
+            return isPrivate ? .own : .acme(WebsiteConfiguration.letsEncrypt)
         default: return .acme(authority)
         }
     }
 
     /// This site split into one site for its HTTPS names, and one with the same access control for its plain HTTP names.
-    package var splitByScheme: [Site] {
+    package var splitByScheme: [WebsiteConfiguration] {
         guard !plainNames.isEmpty else { return [self] }
-        var secure: Site = self
+        var secure: WebsiteConfiguration = self
         secure.plainNames = []
-        var plain: Site = secure
+        var plain: WebsiteConfiguration = secure
         secure.names.removeAll(where: plainNames.contains)
         plain.names.removeAll { !plainNames.contains($0) }
         (plain.authority, plain.dns, plain.resolver, plain.files, plain.variables) = (
@@ -94,7 +96,9 @@ package struct Site: Hashable, Sendable {
     }
 
     /// Returns the workload and port that `login` names, or nil if `login` is empty or malformed.
-    package func loginProxyCall(inNamespace namespace: String) -> WorkloadConfiguration.CallRule? {
+    package func callRuleForLoginProxy(defaultNamespace namespace: String) -> WorkloadConfiguration
+        .OutboundAccessRule?
+    {
         let parts = login.split(separator: ":").map(String.init)
         guard parts.count == 2, let port = UInt16(parts[1]), port > 0 else { return nil }
         let words = parts[0].split(separator: "/").map(String.init)
@@ -102,7 +106,7 @@ package struct Site: Hashable, Sendable {
             let target = try? ConfigurationGrammar.parseWorkloadName(
                 namespace: words.count == 2 ? words[0] : namespace, name: name)
         else { return nil }
-        return WorkloadConfiguration.CallRule(target: target, port: port)
+        return WorkloadConfiguration.OutboundAccessRule(target: target, port: port)
     }
 }
 
@@ -113,7 +117,7 @@ extension WorkloadName {
 
 // MARK: - Writing
 
-extension Site {
+extension WebsiteConfiguration {
     /// The settings that differ from their defaults, in the form that `init(fields:)` reads.
     package var fields: [(key: String, text: String)] {
         let single = [
@@ -171,5 +175,5 @@ extension ConfigurationKey {
         for certificates and access.
         """,
         none: "none", value: { $0.value },
-        read: { (text, _) throws(ConfigurationError) in try Site(parsing: text) })
+        read: { (text, _) throws(ConfigurationError) in try WebsiteConfiguration(parsing: text) })
 }

@@ -3,13 +3,13 @@
 // Theory of operation
 //
 //   A running instance limits its own records by rotating through four files (`FlowRecordFileAppender`). The next sidecar that
-//   writes records also removes the records of exited instances, one instance at a time, oldest first (`RecordRetentionPlanner`).
+//   writes records also removes the records of exited instances, one instance at a time, oldest first (`FlowRecordCleanupPlanner`).
 //   A sidecar notes both kinds of removal in its own records, and signs that line like any other.
 
 import Identity
 import Primitives
 
-package struct RecordRetention: Hashable, Sendable, CustomStringConvertible {
+package struct FlowRecordRetentionLimits: Hashable, Sendable, CustomStringConvertible {
     /// The size limit for a workload's records, including those of its exited instances.
     package var bytes: UInt64
     package var days: UInt64
@@ -21,7 +21,8 @@ package struct RecordRetention: Hashable, Sendable, CustomStringConvertible {
 
     /// The limits as written in a configuration.
     package var description: String {
-        OutputRetention(bytes: bytes).description + (days == RecordRetention().days ? "" : ",days=\(days)")
+        OutputRetention(bytes: bytes).description
+            + (days == FlowRecordRetentionLimits().days ? "" : ",days=\(days)")
     }
 
     /// The size limit for one file, chosen so that a running instance's files take half of `bytes`.
@@ -30,7 +31,9 @@ package struct RecordRetention: Hashable, Sendable, CustomStringConvertible {
 
 extension ConfigurationGrammar {
     /// Parses `128MiB` or `128MiB,days=90`.
-    package static func parseRecordRetention(_ text: String) throws(ConfigurationError) -> RecordRetention {
+    package static func parseRecordRetention(_ text: String) throws(ConfigurationError)
+        -> FlowRecordRetentionLimits
+    {
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         let least = Limits.recordBoundMinimum
         let most = Limits.recordBoundMaximum
@@ -39,7 +42,7 @@ extension ConfigurationGrammar {
                 "\"\(parts[0])\" is not a valid size for records",
                 fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
         }
-        var bound = RecordRetention(bytes: UInt64(bytes))
+        var bound = FlowRecordRetentionLimits(bytes: UInt64(bytes))
         for option in parts.dropFirst() {
             guard option.hasPrefix("days="), let days = UInt64(option.dropFirst(5)),
                 (1...Limits.recordDaysMaximum).contains(days)
@@ -54,7 +57,7 @@ extension ConfigurationGrammar {
     }
 }
 
-extension RecordRetention {
+extension FlowRecordRetentionLimits {
     var item: CBOR { .array([.unsigned(bytes), .unsigned(days)]) }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -65,9 +68,9 @@ extension RecordRetention {
 }
 
 /// Selects the records of exited instances that are to be removed.
-package struct RecordRetentionPlanner {
+package struct FlowRecordCleanupPlanner {
     /// The records files of one instance.
-    package struct InstanceRecords: Hashable, Sendable {
+    package struct InstanceRecordFiles: Hashable, Sendable {
         /// The workload, as `namespace/name`.
         package var workload: String
         package var instance: String
@@ -87,24 +90,24 @@ package struct RecordRetentionPlanner {
     }
 
     /// The retention limits that workloads have configured, by workload name. The host-wide limit doesn't apply to these workloads.
-    package var bounds: [String: RecordRetention]
+    package var bounds: [String: FlowRecordRetentionLimits]
 
-    package init(bounds: [String: RecordRetention] = [:]) { self.bounds = bounds }
+    package init(bounds: [String: FlowRecordRetentionLimits] = [:]) { self.bounds = bounds }
 
     /// Returns the instances whose records are to be removed. The newest records are retained, within each workload's own limit
     /// and the host-wide limit.
     ///
     /// - Parameter now: seconds since 1970.
-    package func recordsToRemove(_ all: [InstanceRecords], at now: Int64) -> [InstanceRecords] {
+    package func recordsToRemove(_ all: [InstanceRecordFiles], at now: Int64) -> [InstanceRecordFiles] {
         var (used, counts) = ([String: UInt64](), [String: Int]())
         var host: UInt64 = 0
-        var over: [InstanceRecords] = []
+        var over: [InstanceRecordFiles] = []
         let ended = all.filter { !$0.isRunning }.sorted {
             ($0.modified, $0.instance) > ($1.modified, $1.instance)
         }
         for series in all.filter(\.isRunning) + ended {
             let own = bounds[series.workload]
-            let bound = own ?? RecordRetention()
+            let bound = own ?? FlowRecordRetentionLimits()
             let bytes = used[series.workload, default: 0]
             let count = counts[series.workload, default: 0]
             let isKept =
@@ -128,7 +131,7 @@ package struct RecordRetentionPlanner {
 }
 
 /// A summary of the removed records of one workload's exited instances, which is itself written to the records.
-package struct RecordRemovalSummary: Hashable, Sendable {
+package struct RemovedFlowRecordsSummary: Hashable, Sendable {
     package var workload: String
     package var instances: Int
     package var bytes: UInt64
@@ -143,11 +146,11 @@ package struct RecordRemovalSummary: Hashable, Sendable {
     }
 
     /// Returns one summary per workload, sorted by workload name.
-    package static func summarize(_ series: [RecordRetentionPlanner.InstanceRecords])
-        -> [RecordRemovalSummary]
+    package static func summariesPerWorkload(of series: [FlowRecordCleanupPlanner.InstanceRecordFiles])
+        -> [RemovedFlowRecordsSummary]
     {
         Dictionary(grouping: series, by: \.workload).map { workload, series in
-            RecordRemovalSummary(
+            RemovedFlowRecordsSummary(
                 workload: workload, instances: series.count, bytes: series.reduce(0) { $0 + $1.bytes },
                 until: WallTime(milliseconds: (series.map(\.modified).max() ?? 0) * 1_000))
         }.sorted { $0.workload < $1.workload }

@@ -7,7 +7,7 @@
 import Identity
 import Primitives
 
-package enum IngressClaim: Hashable, Sendable {
+package enum PortOrSiteClaim: Hashable, Sendable {
     /// A port published by the gateway, which belongs to a single workload.
     case published(ServicePort)
     /// A port of the Caddy web server, which all sites share.
@@ -29,35 +29,35 @@ package enum IngressClaim: Hashable, Sendable {
     fileprivate var isPort: Bool { if case .address = self { false } else { true } }
 }
 
-extension Site {
+extension WebsiteConfiguration {
     /// The host ports at which the site is served, with the main port first.
     package var ports: [ServicePort] {
         let secure: [ServicePort] = [ServicePort(httpsPort, .tcp), ServicePort(httpsPort, .udp)]
         return (authority == "none" ? [] : secure) + [ServicePort(httpPort, .tcp)]
     }
 
-    package func addressClaim(forName name: String) -> IngressClaim {
+    package func claimOnSiteAddress(name: String) -> PortOrSiteClaim {
         .address(name: name, path: path.lowercased(), isExact: isExact)
     }
 }
 
 extension PlacementSettings {
     /// Returns when the claim was first made, in milliseconds since 1970; 0 in a deployment order of an earlier release.
-    package func firstClaimTime(of claim: IngressClaim) -> UInt64 { claims[claim.key] ?? 0 }
+    package func timeFirstClaimed(_ claim: PortOrSiteClaim) -> UInt64 { claims[claim.key] ?? 0 }
 
     /// Returns the time since which the workload's sites have claimed this port, or nil if they don't use it.
-    package func siteClaimTime(at port: ServicePort) -> UInt64? {
-        claims[IngressClaim.sitePort(port).key]
+    package func timeSitesFirstClaimed(port: ServicePort) -> UInt64? {
+        claims[PortOrSiteClaim.sitePort(port).key]
             ?? (sites.contains { !$0.deniesAllClients && $0.ports.contains(port) } ? 0 : nil)
     }
 }
 
 extension WorkloadSpec {
-    private var claims: Set<IngressClaim> {
+    private var claims: Set<PortOrSiteClaim> {
         Set(
             published.map { .published($0.port) }
                 + placement.sites.filter { !$0.deniesAllClients }.flatMap {
-                    $0.ports.map(IngressClaim.sitePort) + $0.names.map($0.addressClaim)
+                    $0.ports.map(PortOrSiteClaim.sitePort) + $0.names.map($0.claimOnSiteAddress)
                 })
     }
 
@@ -66,8 +66,10 @@ extension WorkloadSpec {
     ///
     /// - Parameter wasStopped: whether the workload was stopped. Its port claims then count as new, because other workloads were
     ///   free to take the ports.
-    package mutating func updateClaimTimes(after former: WorkloadSpec?, wasStopped: Bool, at time: UInt64) {
-        let before: Set<IngressClaim> = former?.claims ?? []
+    package mutating func updateIngressClaimTimes(
+        after former: WorkloadSpec?, wasStopped: Bool, at time: UInt64
+    ) {
+        let before: Set<PortOrSiteClaim> = former?.claims ?? []
         var times: [UInt64: UInt64] = [:]
         for claim in claims {
             let isKept: Bool = before.contains(claim) && !(wasStopped && claim.isPort)
@@ -77,7 +79,7 @@ extension WorkloadSpec {
     }
 
     /// Returns an error for each published port that exposes a protected site's program without the site's access control.
-    package func accessControlBypassErrors(in lines: [PortPublication]) -> [ConfigurationError] {
+    package func errorsForPortsBypassingSiteAccess(in lines: [PortPublication]) -> [ConfigurationError] {
         lines.compactMap { line in
             guard line.callee == nil, line.port.protocol == .tcp, line.address?.isLoopback != true,
                 let site = placement.sites.first(where: { site in

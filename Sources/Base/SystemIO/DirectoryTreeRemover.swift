@@ -18,10 +18,10 @@ package func removeTree(_ path: String) throws(FileError) -> Bool {
     let code: Int32 = errno
     if code == ENOENT { return false }
     if rmdir(top) == 0 { return true }
-    let directory: Int32 = open(top, TreeRemoval.flags)
+    let directory: Int32 = open(top, DirectoryTreeRemover.flags)
     if directory < 0, errno == ENOENT { return true }
     guard directory >= 0 else { throw FileError(top, call: "unlink", code == EISDIR ? errno : code) }
-    var removal = TreeRemoval(top: top, current: directory)
+    var removal = DirectoryTreeRemover(top: top, current: directory)
     try removal.removeContents()
     guard rmdir(top) == 0 || errno == ENOENT else { throw FileError(top, call: "rmdir") }
     return true
@@ -29,7 +29,7 @@ package func removeTree(_ path: String) throws(FileError) -> Bool {
 
 /// Empties a directory tree. It walks by descriptors, so that replacing a directory with a symbolic link can't redirect it, and
 /// keeps only one directory open.
-private struct TreeRemoval {
+private struct DirectoryTreeRemover {
     static let flags: Int32 = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
 
     /// The saved state of an ancestor of the current directory. Names are NUL-terminated.
@@ -46,10 +46,10 @@ private struct TreeRemoval {
 
     mutating func removeContents() throws(FileError) {
         defer { close(current) }
-        var remaining: ArraySlice<[CChar]> = readEntryNames()
+        var remaining: ArraySlice<[CChar]> = listCurrentDirectory()
         while true {
             if let name = remaining.popFirst() {
-                if removeEntryOrDescend(name, remaining: remaining) { remaining = readEntryNames() }
+                if removeEntryOrDescend(name, remaining: remaining) { remaining = listCurrentDirectory() }
             } else if let level = levels.popLast() {
                 try ascend(to: level)
                 remaining = level.remaining
@@ -88,15 +88,15 @@ private struct TreeRemoval {
     }
 
     private mutating func changeDirectory(to name: UnsafePointer<CChar>) -> Bool {
-        let next: Int32 = openat(current, name, TreeRemoval.flags)
+        let next: Int32 = openat(current, name, DirectoryTreeRemover.flags)
         guard next >= 0 else { return false }
         close(current)
         current = next
         return true
     }
 
-    private mutating func readEntryNames() -> ArraySlice<[CChar]> {
-        let copy: Int32 = openat(current, ".", TreeRemoval.flags)
+    private mutating func listCurrentDirectory() -> ArraySlice<[CChar]> {
+        let copy: Int32 = openat(current, ".", DirectoryTreeRemover.flags)
         guard copy >= 0, let stream = fdopendir(copy) else {
             recordFirstFailure("opendir", [0])
             if copy >= 0 { close(copy) }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct ImageName: Hashable, Sendable {
+package struct ContainerImageName: Hashable, Sendable {
     /// The registry's host; `docker.io` if the name doesn't specify one.
     package let registry: String
     package let repository: String
@@ -26,7 +26,7 @@ package struct ImageName: Hashable, Sendable {
         var digest: String?
         if let at = text.firstIndex(of: "@") {
             let value = String(text[text.index(after: at)...])
-            guard ImageName.isDigest(value) else {
+            guard ContainerImageName.isDigest(value) else {
                 throw invalidNameError("invalid digest \(value)", "write @sha256: followed by 64 hex digits")
             }
             digest = value
@@ -36,21 +36,25 @@ package struct ImageName: Hashable, Sendable {
         let lastPart = text.lastIndex(of: "/").map { text.index(after: $0) } ?? text.startIndex
         if let colon = text[lastPart...].firstIndex(of: ":") {
             let value = String(text[text.index(after: colon)...])
-            guard ImageName.isTag(value) else { throw invalidNameError("invalid tag \"\(value)\"") }
+            guard ContainerImageName.isTag(value) else { throw invalidNameError("invalid tag \"\(value)\"") }
             tag = value
             text = String(text[..<colon])
         }
         var parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        var registry = ImageName.usualRegistry
-        if parts.count > 1, ImageName.looksLikeRegistryHost(parts[0]) {
+        var registry = ContainerImageName.usualRegistry
+        if parts.count > 1, ContainerImageName.looksLikeRegistryHost(parts[0]) {
             registry = parts.removeFirst().lowercased()
-            guard ImageName.isHost(registry) else { throw invalidNameError("invalid registry \(registry)") }
-            if registry == "index.docker.io" { registry = ImageName.usualRegistry }
+            guard ContainerImageName.isHost(registry) else {
+                throw invalidNameError("invalid registry \(registry)")
+            }
+            if registry == "index.docker.io" { registry = ContainerImageName.usualRegistry }
         }
-        if registry == ImageName.usualRegistry, parts.count == 1 { parts.insert("library", at: 0) }
-        guard parts.allSatisfy(ImageName.isPathComponent) else {
+        if registry == ContainerImageName.usualRegistry, parts.count == 1 { parts.insert("library", at: 0) }
+        guard parts.allSatisfy(ContainerImageName.isPathComponent) else {
             let lowered = written.lowercased()
-            guard lowered == written || parts.contains(where: { !ImageName.isPathComponent($0.lowercased()) })
+            guard
+                lowered == written
+                    || parts.contains(where: { !ContainerImageName.isPathComponent($0.lowercased()) })
             else {
                 throw invalidNameError("it has capital letters", "write \(lowered)")
             }
@@ -80,13 +84,14 @@ package struct ImageName: Hashable, Sendable {
     /// The short name that people write, without the default parts.
     package var shortName: String {
         let parts = repository.split(separator: "/").map(String.init)
-        guard registry == ImageName.usualRegistry else { return fullName }
-        let usual = ImageName.usualRegistry + "/"
+        guard registry == ContainerImageName.usualRegistry else { return fullName }
+        let usual = ContainerImageName.usualRegistry + "/"
         if parts.count == 2, parts[0] == "library" {
             return String(fullName.dropFirst(usual.count + "library/".count))
         }
         // Keep the registry if the name's first part would otherwise be parsed as a different registry.
-        return ImageName.looksLikeRegistryHost(parts[0]) ? fullName : String(fullName.dropFirst(usual.count))
+        return ContainerImageName.looksLikeRegistryHost(parts[0])
+            ? fullName : String(fullName.dropFirst(usual.count))
     }
 
     /// The repository's last path component, such as `nginx` for `docker.io/library/nginx:1.27`.

@@ -2,7 +2,7 @@
 
 import Primitives
 
-package struct ImageStartParameters: Hashable, Sendable {
+package struct ImageProgramStartSettings: Hashable, Sendable {
     /// The program and its arguments.
     package var words: [String]
     package var environment: [String]
@@ -27,7 +27,7 @@ package struct ImageStartParameters: Hashable, Sendable {
         let usual = settings.entrypoint.isEmpty ? image.command : []
         let entrypoint = settings.entrypoint.isEmpty ? image.entrypoint : settings.entrypoint
         words = (entrypoint == [""] ? [] : entrypoint) + (command.isEmpty ? usual : command)
-        var variables = [ImageStartParameters.path, "HOSTNAME=\(hostName)", "HOME=\(home)"]
+        var variables = [ImageProgramStartSettings.path, "HOSTNAME=\(hostName)", "HOME=\(home)"]
         if let terminal { variables.append("TERM=\(terminal)") }
         for variable in image.environment + settings.environment {
             let name = variable.prefix { $0 != "=" }

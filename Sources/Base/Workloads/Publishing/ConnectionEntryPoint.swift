@@ -2,7 +2,7 @@ import Identity
 import Primitives
 
 /// The route by which a connection reaches a workload. It determines whether the client counts as `outside/clients`.
-package enum IngressRoute: CaseIterable, Sendable {
+package enum ConnectionEntryPoint: CaseIterable, Sendable {
     /// A call from another workload's program.
     case peer
     /// A port that the workload publishes itself.
@@ -24,7 +24,7 @@ package enum IngressRoute: CaseIterable, Sendable {
     ///   connection.
     package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: PortPublication?)
     {
-        if line.map(configuration.hasOnlyLocalClients) ?? configuration.isBeside {
+        if line.map(configuration.isLocalOnlyPublishedPort) ?? configuration.isBeside {
             self = configuration.isBeside ? .besidePort : .forwardedPort
         } else {
             self.init(from: configuration.workload, to: callee, isMarkedOutside: line != nil)
@@ -53,14 +53,15 @@ package enum IngressRoute: CaseIterable, Sendable {
 
 extension WorkloadConfiguration {
     /// Returns whether the clients of this published port are the workload's own program or user, rather than outside clients.
-    package func hasOnlyLocalClients(at line: PortPublication) -> Bool {
+    package func isLocalOnlyPublishedPort(_ line: PortPublication) -> Bool {
         isBeside || line.isForwarded && line.address?.isLoopback == true
     }
 
     /// The ports of other workloads to which this workload forwards outside clients. The callee sees this workload as the caller.
     package var forwardedPorts: [(callee: WorkloadName, port: ServicePort)] {
         publish.compactMap { line in
-            guard let callee = line.callee, IngressRoute(of: self, to: callee, by: line) == .forwarder else {
+            guard let callee = line.callee, ConnectionEntryPoint(of: self, to: callee, by: line) == .forwarder
+            else {
                 return nil
             }
             return (callee, ServicePort(line.target, line.port.protocol))

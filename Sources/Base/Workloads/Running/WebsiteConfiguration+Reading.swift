@@ -3,7 +3,7 @@
 
 import Primitives
 
-extension Site {
+extension WebsiteConfiguration {
     private static let keys = [
         "name", "path", "exact", "strip", "port", "keep-alive", "http", "https", "from", "password", "login",
         "allow",
@@ -12,7 +12,7 @@ extension Site {
     private static let lists = ["name", "from", "password", "allow"]
 
     /// Encodes a mapping as a single NUL-separated string, because the table of config keys parses only strings.
-    package static func encodeFields(_ fields: [(key: String, text: String)]) -> String {
+    package static func joinFieldsWithNUL(_ fields: [(key: String, text: String)]) -> String {
         fields.map { "\0\($0.key)\0\($0.text)" }.joined()
     }
 
@@ -34,11 +34,11 @@ extension Site {
         var places: Set<String> = []
         for (given, text) in fields {
             let key = given == "names" ? "name" : given
-            guard seen.insert(key).inserted || Site.lists.contains(key) else {
+            guard seen.insert(key).inserted || WebsiteConfiguration.lists.contains(key) else {
                 throw ConfigurationError("a site has several values for \(key)", fix: "keep one of them")
             }
             if key == "name" {
-                places.insert(try addNameReturningPath(text))
+                places.insert(try addHostNameReturningURLPath(from: text))
             } else {
                 try parseSetting(key, text)
             }
@@ -56,7 +56,8 @@ extension Site {
     }
 
     /// Adds one of the site's names, and returns the path that follows the name in `text`.
-    private mutating func addNameReturningPath(_ text: String) throws(ConfigurationError) -> String {
+    private mutating func addHostNameReturningURLPath(from text: String) throws(ConfigurationError) -> String
+    {
         var rest = text[...]
         if rest.lowercased().hasPrefix("https://") {
             rest = rest.dropFirst(8)
@@ -92,12 +93,13 @@ extension Site {
         }
         names.append(name)
         if text.lowercased().hasPrefix("http://") { plainNames.insert(name) }
-        return try Site.parsePathPrefix(String(rest.dropFirst(host.count)))
+        return try WebsiteConfiguration.parsePathPrefix(String(rest.dropFirst(host.count)))
     }
 
     private static func parsePathPrefix(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/")
-        guard text.isEmpty || text.hasPrefix("/") && hasOnlyAllowedCharacters(text, "/-._~@:+,="),
+        guard
+            text.isEmpty || text.hasPrefix("/") && isValidSettingText(text, allowedPunctuation: "/-._~@:+,="),
             !parts.contains(".."),
             !parts.contains(".")
         else {
@@ -108,19 +110,23 @@ extension Site {
         return parts.map { "/" + $0 }.joined()
     }
 
-    private static func hasOnlyAllowedCharacters(_ text: some StringProtocol, _ others: String) -> Bool {
+    private static func isValidSettingText(_ text: some StringProtocol, allowedPunctuation others: String)
+        -> Bool
+    {
         (1...2_048).contains(text.utf8.count)
             && text.utf8.allSatisfy { NetworkAddressSyntax.isAlphanumeric($0) || others.utf8.contains($0) }
     }
 
     private mutating func parseSetting(_ key: String, _ text: String) throws(ConfigurationError) {
-        func requireValidValue(_ isRight: Bool, _ fix: String) throws(ConfigurationError) -> String {
+        func valueOrThrow(_ isRight: Bool, _ fix: String) throws(ConfigurationError) -> String {
             guard isRight else { throw ConfigurationError("a site's \(key) can't be \"\(text)\"", fix: fix) }
             return text
         }
-        let isMail = Site.hasOnlyAllowedCharacters(text, "@.-_+'") && text.split(separator: "@").count == 2
+        let isMail =
+            WebsiteConfiguration.isValidSettingText(text, allowedPunctuation: "@.-_+'")
+            && text.split(separator: "@").count == 2
         switch key {
-        case "path": path = try Site.parsePathPrefix(text)
+        case "path": path = try WebsiteConfiguration.parsePathPrefix(text)
         case "exact": isExact = try ConfigurationGrammar.parseBooleanValue(text, of: key)
         case "strip": strips = try ConfigurationGrammar.parseBooleanValue(text, of: key)
         case "keep-alive": keepsAlive = try ConfigurationGrammar.parseBooleanValue(text, of: key)
@@ -130,7 +136,8 @@ extension Site {
         case "from": from.append(try IPNetwork(parsing: text))
         case "password":
             let parts = text.split(separator: ":", maxSplits: 1)
-            guard parts.count == 2, Site.hasOnlyAllowedCharacters(parts[0], "@.-_+"),
+            guard parts.count == 2,
+                WebsiteConfiguration.isValidSettingText(parts[0], allowedPunctuation: "@.-_+"),
                 parts[1].utf8.count <= 72
             else {
                 throw ConfigurationError(
@@ -140,35 +147,39 @@ extension Site {
             passwords.append(text)
         case "login":
             login = text.contains(":") ? text : text + ":4180"
-            _ = try requireValidValue(
-                loginProxyCall(inNamespace: "default") != nil,
+            _ = try valueOrThrow(
+                callRuleForLoginProxy(defaultNamespace: "default") != nil,
                 "specify the oauth2-proxy workload, such as auth:4180")
-        case "allow": allowed.append(try requireValidValue(isMail, "use an email address"))
-        case "email": email = try requireValidValue(isMail, "use an email address")
+        case "allow": allowed.append(try valueOrThrow(isMail, "use an email address"))
+        case "email": email = try valueOrThrow(isMail, "use an email address")
         case "authority":
-            authority = try requireValidValue(
+            authority = try valueOrThrow(
                 ["own", "none"].contains(text)
-                    || text.hasPrefix("https://") && Site.hasOnlyAllowedCharacters(text, "/-._~:[]%"),
+                    || text.hasPrefix("https://")
+                        && WebsiteConfiguration.isValidSettingText(text, allowedPunctuation: "/-._~:[]%"),
                 "write own, none, or the https:// address of an ACME directory")
         case "dns":
             // Reject the providers `exec` and `manual`, which would run a program on the host or wait for a terminal.
-            dns = try requireValidValue(
-                Site.hasOnlyAllowedCharacters(text, "-") && !["exec", "manual"].contains(text),
+            dns = try valueOrThrow(
+                WebsiteConfiguration.isValidSettingText(text, allowedPunctuation: "-")
+                    && !["exec", "manual"].contains(text),
                 "use a provider that lego dnshelp lists, other than exec and manual")
         case "resolver":
-            resolver = try requireValidValue(
-                Site.hasOnlyAllowedCharacters(text, "-.:[]"), "write ADDRESS:PORT of a name server")
+            resolver = try valueOrThrow(
+                WebsiteConfiguration.isValidSettingText(text, allowedPunctuation: "-.:[]"),
+                "write ADDRESS:PORT of a name server")
         case "certificate", "key", "trust":
-            files[key] = try requireValidValue(
+            files[key] = try valueOrThrow(
                 !text.isEmpty && !text.contains("\n"), "write the path of a PEM file")
-        default: variables[try Site.validatedVariableName(key)] = text
+        default: variables[try WebsiteConfiguration.validatedVariableName(key)] = text
         }
     }
 
     /// Validates the name of an environment variable for lego. lego runs outside the mesh, so a variable must not point it to the
     /// host's files or programs.
     private static func validatedVariableName(_ key: String) throws(ConfigurationError) -> String {
-        guard hasOnlyAllowedCharacters(key, "_"), key == key.uppercased(), key.contains("_") else {
+        guard isValidSettingText(key, allowedPunctuation: "_"), key == key.uppercased(), key.contains("_")
+        else {
             throw ConfigurationError("a site has no key \(key)", fix: "use \(keys.joined(separator: ", "))")
         }
         let isLocal =
@@ -212,7 +223,7 @@ extension Site {
                 "no certificate is valid for every name", fix: "write http://*, or a name")
         }
         for name in names where name.hasPrefix("*.") && dns.isEmpty {
-            guard case .acme = certificateSource(forName: name) else { continue }
+            guard case .acme = tlsCertificateSource(forHostName: name) else { continue }
             return ConfigurationError(
                 "a certificate for \(name) requires a DNS challenge",
                 fix: "add dns: PROVIDER (docs/guides/https.md)")

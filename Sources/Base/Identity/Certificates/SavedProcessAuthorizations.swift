@@ -13,7 +13,7 @@
 
 import Primitives
 
-package struct SavedProcessRights: Hashable, Sendable {
+package struct SavedProcessAuthorizations: Hashable, Sendable {
     package struct Instance: Hashable, Sendable {
         package var id: InstanceID
         package var workload: WorkloadName
@@ -30,9 +30,9 @@ package struct SavedProcessRights: Hashable, Sendable {
     /// The process's start time, in kernel ticks since boot. Together with the process id, it identifies the process uniquely.
     package var startTime: UInt64
     package var instances: [Instance]
-    package var grants: [WorkloadNameGrant]
+    package var grants: [RunAsWorkloadGrant]
 
-    package init(processID: Int32, startTime: UInt64, instances: [Instance], grants: [WorkloadNameGrant]) {
+    package init(processID: Int32, startTime: UInt64, instances: [Instance], grants: [RunAsWorkloadGrant]) {
         self.processID = processID
         self.startTime = startTime
         self.instances = instances
@@ -41,13 +41,13 @@ package struct SavedProcessRights: Hashable, Sendable {
 }
 
 /// A change to a process's rights, stored as one line of the issuer's log.
-package enum ProcessRightsChange: Hashable, Sendable {
-    case instance(SavedProcessRights.Instance)
-    case grant(WorkloadNameGrant)
+package enum ProcessAuthorizationChange: Hashable, Sendable {
+    case instance(SavedProcessAuthorizations.Instance)
+    case grant(RunAsWorkloadGrant)
     case ended
 }
 
-package enum SavedRightsError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum AuthorizationLogError: Error, Equatable, Sendable, CustomStringConvertible {
     /// A log line is corrupt. Lines are numbered from 1.
     case corrupt(line: Int)
 
@@ -60,14 +60,14 @@ package enum SavedRightsError: Error, Equatable, Sendable, CustomStringConvertib
     }
 }
 
-extension SavedProcessRights {
+extension SavedProcessAuthorizations {
     /// The log lines for all rights of the process.
     package var lines: [UInt8] {
         instances.flatMap { logLine(for: .instance($0)) } + grants.flatMap { logLine(for: .grant($0)) }
     }
 
     /// The log line for a change of this process's rights, with its newline.
-    package func logLine(for right: ProcessRightsChange) -> [UInt8] {
+    package func logLine(for right: ProcessAuthorizationChange) -> [UInt8] {
         let process: [CBOR] = [.unsigned(UInt64(max(processID, 0))), .unsigned(startTime)]
         let change: [CBOR] =
             switch right {
@@ -80,7 +80,7 @@ extension SavedProcessRights {
             case .grant(let grant): [.unsigned(2), .bytes(grant.encoded())]
             }
         let bytes = CBOR.array(process + change).encoded()
-        return Array("\(bytes.hex) \(SavedProcessRights.checksum(bytes))\n".utf8)
+        return Array("\(bytes.hex) \(SavedProcessAuthorizations.checksum(bytes))\n".utf8)
     }
 
     private static func checksum(_ bytes: [UInt8]) -> String { SHA256.hash(bytes).prefix(8).hex }
@@ -88,16 +88,16 @@ extension SavedProcessRights {
     /// Replays a log.
     ///
     /// - Returns: the rights of the processes that haven't exited, in no particular order, and whether the last line was torn.
-    package static func replay(
-        log: [UInt8]
-    ) throws(SavedRightsError) -> (rights: [SavedProcessRights], isTorn: Bool) {
-        var held: [ProcessKey: SavedProcessRights] = [:]
+    package static func rebuild(
+        fromLog log: [UInt8]
+    ) throws(AuthorizationLogError) -> (rights: [SavedProcessAuthorizations], isTorn: Bool) {
+        var held: [ProcessKey: SavedProcessAuthorizations] = [:]
         let lines = log.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         for (index, line) in lines.dropLast().enumerated() {
             guard let (process, right) = parseLogLine(line) else { throw .corrupt(line: index + 1) }
             var rights =
                 held[process]
-                ?? SavedProcessRights(
+                ?? SavedProcessAuthorizations(
                     processID: process.processID, startTime: process.startTime, instances: [], grants: [])
             switch right {
             case .instance(let instance):
@@ -117,18 +117,21 @@ extension SavedProcessRights {
         let startTime: UInt64
     }
 
-    private static func parseLogLine(_ line: ArraySlice<UInt8>) -> (ProcessKey, ProcessRightsChange)? {
+    private static func parseLogLine(_ line: ArraySlice<UInt8>) -> (ProcessKey, ProcessAuthorizationChange)? {
         let words = line.split(separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
         guard words.count == 2, let text = String(validating: words[0], as: UTF8.self),
             let bytes = [UInt8](hex: text), words[1].elementsEqual(checksum(bytes).utf8),
             let fields = try? CBORFields(array: CBOR(canonical: bytes))
         else { return nil }
         return try? (
-            ProcessKey(processID: fields.integer(0), startTime: fields.unsigned(1)), decodeRight(fields)
+            ProcessKey(processID: fields.integer(0), startTime: fields.unsigned(1)),
+            decodeLoggedChange(fields)
         )
     }
 
-    private static func decodeRight(_ fields: CBORFields) throws(CBORError) -> ProcessRightsChange {
+    private static func decodeLoggedChange(_ fields: CBORFields) throws(CBORError)
+        -> ProcessAuthorizationChange
+    {
         switch (try fields.unsigned(2), fields.count) {
         case (0, 3): .ended
         case (1, 7):
@@ -136,20 +139,20 @@ extension SavedProcessRights {
                 try Instance(
                     id: fields.bytes(3, as: InstanceID.init), workload: fields.workloadName(4),
                     configurationHash: fields.bytes(6, count: 32)))
-        case (2, 4): .grant(try fields.bytes(3, as: WorkloadNameGrant.init(canonical:)))
+        case (2, 4): .grant(try fields.bytes(3, as: RunAsWorkloadGrant.init(canonical:)))
         default: throw fields.invalidFieldError()
         }
     }
 }
 
-extension IssuerPolicy {
+extension CertificateIssuancePolicy {
     /// Returns the instances and grants that a process holds, which would be lost if this issuer exited without saving them.
-    package func rights(
-        of process: Process
-    ) -> (instances: [SavedProcessRights.Instance], grants: [WorkloadNameGrant]) {
+    package func instancesAndGrants(
+        heldBy process: RequesterProcess
+    ) -> (instances: [SavedProcessAuthorizations.Instance], grants: [RunAsWorkloadGrant]) {
         let held = instances.compactMap { id, instance in
             instance.processes.contains(process)
-                ? SavedProcessRights.Instance(
+                ? SavedProcessAuthorizations.Instance(
                     id: id, workload: instance.workload, configurationHash: instance.configurationHash)
                 : nil
         }
@@ -157,7 +160,9 @@ extension IssuerPolicy {
     }
 
     /// Restores the instances and workload name grants of a process that is still running, as a previous issuer process saved them.
-    package mutating func restore(_ rights: SavedProcessRights, to process: Process) {
+    package mutating func restoreInstancesAndGrants(
+        _ rights: SavedProcessAuthorizations, to process: RequesterProcess
+    ) {
         for saved in rights.instances where instances.count < instancesMaximum {
             instances[
                 saved.id,
