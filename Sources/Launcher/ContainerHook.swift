@@ -15,7 +15,7 @@ struct ContainerHook {
     private let failure: String
 
     func run() throws(LaunchFailure) -> Never {
-        let parent: String = Directories.paths(for: UnixAccount.current()).instancesDirectory
+        let parent: String = MeshDirectorySetup.paths(for: UnixAccount.current()).instancesDirectory
         // A restarted container may still have the directory of its previous launch.
         let running: [String] = FileBytes.entryNames(inDirectory: parent).map { parent + "/" + $0 }.filter {
             FileBytes.isLocked($0 + "/" + InstanceDirectory.launchName)

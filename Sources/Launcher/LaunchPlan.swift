@@ -8,28 +8,28 @@ import Workloads
 struct LaunchPlan {
     @Boxed var configuration: WorkloadConfiguration
     /// The exact command that is executed. `configuration` holds the form that is reported to others, which may be shortened.
-    var command: [SystemText]
+    var command: [OSString]
     /// The config file's real path.
     var configurationFile: String?
     var account: UnixAccount
     var paths: MeshPaths
     var identity: IDMappingPlan
-    var ownAddress: WorkloadAddresses
-    @Boxed var masks: MaskPlan
+    var ownAddress: WorkloadVirtualIPs
+    @Boxed var masks: PathMaskPlan
     var instance: InstanceID
     /// The file that the command's first word resolves to.
-    @Boxed var executable: OpenExecutable
+    @Boxed var executable: PinnedExecutable
     /// The digests of the executable. When root launches for another user, root computes the digests early. Otherwise they are
     /// computed while the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
     /// The workload's environment.
-    var environment: [SystemText]
-    var workingDirectory: SystemText?
+    var environment: [OSString]
+    var workingDirectory: OSString?
     /// The image that the program runs in, or nil for a program on the host.
-    @Boxed var image: ImagePlan?
+    @Boxed var image: ImageLaunchPlan?
     /// The additional programs that have their own images. Excludes the program whose image is the workload's main image.
-    var parts: [ProgramWithImage] = []
+    var parts: [ProgramImagePlan] = []
     /// Whether each program that has its own image runs as PID 1 of its own PID namespace.
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
@@ -46,14 +46,14 @@ struct LaunchPlan {
     /// The descriptors for the program's stdout and stderr if its output is logged; otherwise empty.
     var output: [Int32] = []
     /// Reports the program's exit to the runner. Nil if the launch isn't managed by a runner.
-    var exitNotice: ExitNoticeWriter?
+    var exitNotice: ProgramExitNoticeWriter?
     /// The control groups that limit the workload's processes; nil for no limits.
     var limited: WorkloadCgroups?
     /// The launcher's pid in the host's pid namespace.
     let launcher = getpid()
     var joins: Bool
     var logsToStandardError: Bool
-    var notify: NotifySocketPlan?
+    var notify: SystemdNotifySocketPaths?
     /// Renews the certificate if this launch runs on a guest (a container that has joined the domain); otherwise nil.
     @Boxed var guest: GuestCertificateRenewer?
     /// The command line's overrides of the config file.
@@ -61,7 +61,7 @@ struct LaunchPlan {
 
     var instanceDirectory: String { paths.instanceDirectory(instance) }
     var sharedMemory: [SharedMemoryDirectory] {
-        SharedMemoryDirectory.all(configuration, in: instanceDirectory)
+        SharedMemoryDirectory.sharedDirectories(of: configuration, under: instanceDirectory)
     }
 
     /// Returns the start message that the launcher sends to a new sidecar.
@@ -84,7 +84,7 @@ struct LaunchPlan {
 }
 
 /// The service manager's notification socket, and the relay that the workload sees in its place.
-struct NotifySocketPlan {
+struct SystemdNotifySocketPaths {
     /// The value of $NOTIFY_SOCKET in the launcher's environment.
     var manager: String
     /// The path of the launcher's socket that relays notifications to the service manager.

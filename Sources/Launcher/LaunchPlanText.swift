@@ -29,9 +29,9 @@ extension LaunchPlan {
                     ? "depends on the trust domain, which the first launch creates" : ownAddress.text),
             "directories \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
             "sidecar     \(sidecar)",
-            "namespace A ids \(LaunchPlan.formatExtents(identity.users)) groups \(LaunchPlan.formatExtents(identity.groups))",
-            "namespace B ids \(LaunchPlan.formatExtents(identity.innerUsers)) "
-                + "groups \(LaunchPlan.formatExtents(identity.innerGroups))",
+            "namespace A ids \(LaunchPlan.formatIDMappingRanges(identity.users)) groups \(LaunchPlan.formatIDMappingRanges(identity.groups))",
+            "namespace B ids \(LaunchPlan.formatIDMappingRanges(identity.innerUsers)) "
+                + "groups \(LaunchPlan.formatIDMappingRanges(identity.innerGroups))",
             "datapath    \(configuration.datapath.rawValue)",
         ]
         for space in datapath == .veth ? [NetworkPlan.Namespace.mesh, .workload] : [.workload] {
@@ -47,12 +47,12 @@ extension LaunchPlan {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    private static func formatExtents(_ extents: [IDMappingPlan.Extent]) -> String {
+    private static func formatIDMappingRanges(_ extents: [IDMappingPlan.Extent]) -> String {
         extents.map { "\($0.inside) \($0.outside) \($0.count)" }.joined(separator: ", ")
     }
 }
 
-extension WorkloadAddresses {
+extension WorkloadVirtualIPs {
     fileprivate var text: String { "\(IPAddress(v4: v4))" + (v6.map { ", \($0)" } ?? "") }
 }
 

@@ -14,24 +14,24 @@ struct LaunchPreparation {
     /// The account that starts the launcher, whose node and trust domain are used.
     let account = UnixAccount.current()
     /// The instance directory and sidecar, which are started before planning finishes. Unused unless the action is a launch.
-    let earlyLaunch = EarlyLaunchResources()
+    let earlyLaunch = EarlySidecarAndDirectory()
 
     /// Returns the configuration to run, merged from the config file and the flags.
     func loadConfiguration() throws(LaunchFailure) -> WorkloadConfiguration {
         var file: WorkloadConfiguration?
         if let path = arguments.configurationFile {
             file = try ConfigurationCache.load(
-                path, paths: Directories.paths(for: account), account: account, programs: programs)
+                path, paths: MeshDirectorySetup.paths(for: account), account: account, programs: programs)
         }
-        let told = ReportedCommand.abbreviate(givenCommand)
+        let told = CommandLineAbbreviator.abbreviate(givenCommand)
         if arguments.action == .printConfiguration, told != arguments.command {
             throw LaunchFailure(
                 "cannot write the command to a config file: it exceeds "
                     + "\(Limits.toldCommandBytesMaximum) bytes or is not valid UTF-8",
                 fix: "omit the command here, and pass it after -- at each launch")
         }
-        var configuration = try arguments.overrides.mergedConfiguration(
-            over: file, command: told, nameSuffix: LaunchPreparation.randomSuffix(),
+        var configuration = try arguments.overrides.effectiveConfiguration(
+            overriding: file, command: told, nameSuffix: LaunchPreparation.randomSuffix(),
             trustDomain: localTrustDomain, requiresCommand: arguments.action != .printConfiguration)
         // Drop the readiness check for an unmanaged launch, because only the runner would ever report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
@@ -44,12 +44,12 @@ struct LaunchPreparation {
     /// The name of the local trust domain. Nil if the name is unknown, or if no command-line flag mentions a trust domain.
     private var localTrustDomain: String? {
         guard arguments.overrides.includesTrustDomain else { return nil }
-        let bundle = FileBytes.read(Directories.paths(for: account).trustBundleFile)
+        let bundle = FileBytes.read(MeshDirectorySetup.paths(for: account).trustBundleFile)
         return bundle.flatMap { try? TrustBundle(canonical: $0) }?.trustDomain
     }
 
     /// The words after `--`, byte for byte.
-    private var givenCommand: [SystemText] { SystemText.arguments.suffix(arguments.command.count) }
+    private var givenCommand: [OSString] { OSString.arguments.suffix(arguments.command.count) }
 
     /// Plans the launch. If root launches for a configured user, this first switches to that user. Also starts the node, except
     /// in a dry run.
@@ -61,26 +61,28 @@ struct LaunchPreparation {
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.randomBytes(16))!
         if arguments.action == .launch { PersistentRuntimeDirectory.setUp(for: account) }
-        var system = Directories.paths(for: account)
+        var system = MeshDirectorySetup.paths(for: account)
         let images = try prepareImages(configuration, instance, system)
         let image = images.first
         let (command, executable) =
             if let image { (image.command, image.executable) } else { try findHostProgram(configuration) }
         // Bind published ports before switching users, because the launching user may be allowed to bind privileged ports. A
         // failure is also reported early this way.
-        let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
+        let published =
+            arguments.action == .launch ? try PublishedPortSockets.openAll(for: configuration) : []
         var guest: GuestCertificateRenewer?
         if arguments.action == .launch {
             try LaunchPreparation.makeDirectories(system, account)
-            system = try SystemNode.selectNode(system, account)
+            system = try SystemWideNode.switchToSystemOrUserNode(userPaths: system, account: account)
             guest = try joinAsGuest(configuration, system)
-            try SharedRunDirectories.make(for: configuration)
+            try HostRunDirectories.createMissingDirectories(for: configuration)
         }
-        let owner = try resolveOwner(configuration, images, executable, instance, system)
+        let owner = try resolveRunAsAccountAndStartSidecar(
+            configuration, images, executable, instance, system)
         if arguments.action == .launch, image == nil, !configuration.isGateway {
-            MaskPlan.createTmuxDirectory(owner.account)
+            PathMaskPlan.createTmuxDirectory(owner.account)
         }
-        let masks = try MaskPlan.forCurrentHost(
+        let masks = try PathMaskPlan.forCurrentHost(
             configuration, configurationFile: configurationFile, paths: owner.paths, account: owner.account)
         var plan = LaunchPlan(
             configuration: configuration, command: command, configurationFile: configurationFile,
@@ -89,8 +91,8 @@ struct LaunchPreparation {
             executable: executable, sidecar: try programs.meshExecutablePath("mesh-sidecar"), environment: [],
             workingDirectory: LaunchPreparation.workingDirectory(), handed: handed, joins: arguments.joins,
             logsToStandardError: arguments.logsToStandardError)
-        plan.ownAddress = owner.address.translated(
-            to: try WorkloadIPRangeSelector.chooseRanges(
+        plan.ownAddress = owner.address.mappedIntoAddressRanges(
+            try WorkloadIPRangeSelector.chooseRanges(
                 configuration, in: owner.paths, storesChoice: arguments.action == .launch))
         plan.digest = owner.digest
         plan.guest = guest
@@ -105,9 +107,9 @@ struct LaunchPreparation {
         } catch { throw LaunchFailure(error) }
         try plan.addInheritedEnvironment(of: image?.image, programs)
         for (program, prepared) in zip(
-            LaunchPreparation.programsWithOwnImage(configuration), images.dropFirst())
+            LaunchPreparation.secondaryProgramsWithOwnImage(in: configuration), images.dropFirst())
         {
-            try plan.addProgramWithImage(program, prepared)
+            try plan.addProgram(program, withOwnImage: prepared)
         }
         return plan
     }
@@ -123,65 +125,68 @@ struct LaunchPreparation {
                 "a launch that changes to the user \(name) cannot renew a guest's certificate",
                 fix: "remove the user setting, and start mesh-launch as \(name)")
         }
-        try guest.joinIfNeeded()
+        try guest.joinDomainUnlessCertificateValid()
         return guest
     }
 
-    private var isManaged: Bool { Directories.environmentVariable(MeshPaths.instanceNumberName) != nil }
+    private var isManaged: Bool {
+        MeshDirectorySetup.environmentVariable(MeshPaths.instanceNumberName) != nil
+    }
 
     /// Returns whether an image's program should run as PID 1 instead of under an init process. For a managed workload, the
     /// runner requests PID 1 with an environment variable. Runners of earlier releases don't set the variable, so their workloads
     /// use init.
     private func runsAsPID1(_ configuration: WorkloadConfiguration) -> Bool {
         isManaged
-            ? Directories.environmentVariable(MeshPaths.processOneName) != nil
+            ? MeshDirectorySetup.environmentVariable(MeshPaths.processOneName) != nil
             : !arguments.hasInit && configuration.hasInit != true
     }
 
     /// The account that the workload runs as, with its directories, ID mapping and address.
-    private struct WorkloadOwner {
+    private struct WorkloadRunAsAccount {
         let account: UnixAccount
         let paths: MeshPaths
         let identity: IDMappingPlan
-        let address: WorkloadAddresses
+        let address: WorkloadVirtualIPs
         /// The executable's hashes, if the launcher computed them as root before switching to the workload's user.
         var digest: GrantedExecutable?
     }
 
     /// Determines the Unix account that the workload runs as. Also starts the node, and starts the sidecar as soon as the
     /// sidecar's user is known.
-    private func resolveOwner(
+    private func resolveRunAsAccountAndStartSidecar(
         _ configuration: WorkloadConfiguration, _ images: [ImagePreparation.PreparedImage],
-        _ executable: OpenExecutable, _ instance: InstanceID, _ system: MeshPaths
-    ) throws(LaunchFailure) -> WorkloadOwner {
+        _ executable: PinnedExecutable, _ instance: InstanceID, _ system: MeshPaths
+    ) throws(LaunchFailure) -> WorkloadRunAsAccount {
         let isLaunch = arguments.action == .launch
         // Switch to a host user only without an image, because an image's `user` refers to the image's own users.
         guard images.isEmpty, case .named(let name) = configuration.user, geteuid() == 0 else {
             let identity = try chooseIDsAndStartSidecar(configuration, images, instance, system, account)
-            return WorkloadOwner(
+            return WorkloadRunAsAccount(
                 account: account, paths: system, identity: identity,
-                address: try startNodeAndGetAddress(configuration, system))
+                address: try startNodeAndResolveAddresses(for: configuration, paths: system))
         }
-        let address = try startNodeAndGetAddress(configuration, system)
+        let address = try startNodeAndResolveAddresses(for: configuration, paths: system)
         // Hash the executable as root, because the target user may not be able to read the file. Root vouches for the digest.
-        let digest = isLaunch ? executable.certifiedDigests(cache: system.cache) : nil
-        let (account, paths) = try LaunchAsUser.switchToUser(
-            name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
+        let digest = isLaunch ? executable.digestsForCertificate(cache: system.cache) : nil
+        let (account, paths) = try UserSwitcher.switchToUser(
+            named: name, workload: configuration.workload, executable: digest, systemPaths: system,
+            isDryRun: !isLaunch)
         if isLaunch { try LaunchPreparation.makeDirectories(paths, account) }
-        return WorkloadOwner(
+        return WorkloadRunAsAccount(
             account: account, paths: paths,
             identity: try chooseIDsAndStartSidecar(configuration, images, instance, paths, account),
             address: address,
             digest: digest)
     }
 
-    private func startNodeAndGetAddress(
-        _ configuration: WorkloadConfiguration, _ system: MeshPaths
-    ) throws(LaunchFailure) -> WorkloadAddresses {
+    private func startNodeAndResolveAddresses(
+        for configuration: WorkloadConfiguration, paths system: MeshPaths
+    ) throws(LaunchFailure) -> WorkloadVirtualIPs {
         if arguments.action == .launch {
             try NodeStarter.ensureRunning(system, programs: programs, mayReplace: true)
         }
-        return try WorkloadAddresses.resolve(
+        return try WorkloadVirtualIPs.resolve(
             configuration.workload, in: system, waits: arguments.action == .launch)
     }
 
@@ -194,7 +199,7 @@ struct LaunchPreparation {
         let identity =
             if let image = images.first {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
-            } else { try IDMappingPlan.choose(configuration.user, account: account) }
+            } else { try IDMappingPlan.forUserSetting(configuration.user, launcherAccount: account) }
         guard arguments.action == .launch else { return identity }
         // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway (one that the runner starts)
         // still gets a user namespace, so that the runner's user can inspect the gateway's process.
@@ -215,33 +220,35 @@ struct LaunchPreparation {
         guard !own.image.name.isEmpty else { return [] }
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
-            instance: instance, hostName: InstanceHostName.hostName(configuration),
+            instance: instance, hostName: InstanceHostName.hostNameForInstance(configuredBy: configuration),
             keepsChanges: arguments.keepsChanges, isDry: arguments.action != .launch)
-        preparation.scratchBase = configuration.scratchVersion(of: instance)
+        preparation.scratchBase = configuration.scratchDirectoryVersionKey(for: instance)
         let first = try preparation.prepare(
-            arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)
+            arguments.command.isEmpty ? own.command.map { OSString($0) } : givenCommand)
         var prepared = [first]
-        for program in LaunchPreparation.programsWithOwnImage(configuration) {
+        for program in LaunchPreparation.secondaryProgramsWithOwnImage(in: configuration) {
             preparation.configuration = configuration.singleProgramConfiguration(for: program)
             preparation.part = (program.name, first.image.changes)
-            prepared.append(try preparation.prepare(program.command.map { SystemText($0) }))
+            prepared.append(try preparation.prepare(program.command.map { OSString($0) }))
         }
         return prepared
     }
 
     /// Returns the programs that have their own image. Omits the primary program, whose image is the workload's main image.
-    private static func programsWithOwnImage(_ configuration: WorkloadConfiguration) -> [WorkloadProgram] {
+    private static func secondaryProgramsWithOwnImage(in configuration: WorkloadConfiguration)
+        -> [WorkloadProgram]
+    {
         configuration.programs.filter { $0.hasImage && $0 != configuration.primaryProgram }
     }
 
     /// Changes to the configured working directory, then finds the command of a program that runs without an image.
     private func findHostProgram(
         _ configuration: WorkloadConfiguration
-    ) throws(LaunchFailure) -> ([SystemText], OpenExecutable) {
+    ) throws(LaunchFailure) -> ([OSString], PinnedExecutable) {
         if configuration.isGateway {
             // A gateway runs only the sidecar, so the certificate identifies the sidecar's executable.
-            let sidecar = SystemText(try programs.meshExecutablePath("mesh-sidecar"))
-            return ([sidecar], OpenExecutable.open(sidecar))
+            let sidecar = OSString(try programs.meshExecutablePath("mesh-sidecar"))
+            return ([sidecar], PinnedExecutable.open(sidecar))
         }
         let directory = configuration.image.directory
         if !directory.isEmpty {
@@ -252,18 +259,19 @@ struct LaunchPreparation {
         let path = configuration.image.environment.last { $0.hasPrefix("PATH=") }
         // If there are several programs, the first one represents the workload.
         let words = configuration.programs.first?.command ?? configuration.command
-        let command = arguments.command.isEmpty ? words.map { SystemText($0) } : givenCommand
+        let command = arguments.command.isEmpty ? words.map { OSString($0) } : givenCommand
         // Skip programs with their own working directory: they are looked up there when they start.
         for program in configuration.programs where program.directory == nil {
-            _ = try LaunchPreparation.findCommand(SystemText(program.command[0]), path)
+            _ = try LaunchPreparation.findCommand(OSString(program.command[0]), path)
         }
-        return (command, OpenExecutable.open(try LaunchPreparation.findCommand(command[0], path)))
+        return (command, PinnedExecutable.open(try LaunchPreparation.findCommand(command[0], path)))
     }
 
     /// Throws if a mesh directory variable is a relative path, which each process could resolve differently.
     private static func rejectRelativeDirectories() throws(LaunchFailure) {
         for name in MeshPaths.ownVariables {
-            guard let directory = Directories.environmentVariable(name), !directory.hasPrefix("/") else {
+            guard let directory = MeshDirectorySetup.environmentVariable(name), !directory.hasPrefix("/")
+            else {
                 continue
             }
             throw LaunchFailure(
@@ -278,13 +286,13 @@ struct LaunchPreparation {
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
             (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
         ] {
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: variable)
         }
         // Create the config and cache directories so that they can be masked (hidden); otherwise the program could create them
         // itself. Ignore a failure, because on a read-only file system the program can't create them either.
         for directory in [paths.config, paths.cache] {
-            try? Directories.createPrivateDirectory(
+            try? MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
     }
@@ -293,8 +301,8 @@ struct LaunchPreparation {
     ///
     /// - Parameter path: a `PATH=…` entry to use instead of the launcher's PATH.
     private static func findCommand(
-        _ name: SystemText, _ path: String?
-    ) throws(LaunchFailure) -> SystemText {
+        _ name: OSString, _ path: String?
+    ) throws(LaunchFailure) -> OSString {
         let search =
             path.map { ExecutableLocator.search(name, path: Array($0.utf8.dropFirst(5))) }
             ?? ExecutableLocator.search(name)
@@ -313,8 +321,10 @@ struct LaunchPreparation {
 
     /// Throws if a service manager passed listening sockets (socket activation), because they would bypass the sidecar.
     private static func rejectInheritedListeners() throws(LaunchFailure) {
-        guard let count = Directories.environmentVariable("LISTEN_FDS"), count != "0" else { return }
-        if let owner = Directories.environmentVariable("LISTEN_PID"), owner != String(getpid()) { return }
+        guard let count = MeshDirectorySetup.environmentVariable("LISTEN_FDS"), count != "0" else { return }
+        if let owner = MeshDirectorySetup.environmentVariable("LISTEN_PID"), owner != String(getpid()) {
+            return
+        }
         throw LaunchFailure(
             "LISTEN_FDS=\(count) passes host network sockets, which a workload cannot use",
             fix: "remove the socket unit, and let the program listen itself (--serve)")
@@ -341,11 +351,11 @@ struct LaunchPreparation {
         return String(cString: real)
     }
 
-    private static func workingDirectory() -> SystemText? {
+    private static func workingDirectory() -> OSString? {
         guard let path = getcwd(nil, 0) else { return nil }
         defer { free(path) }
         // The kernel returns a path starting with "(unreachable)" for a directory outside the root.
-        return path.pointee == CChar(UInt8(ascii: "/")) ? SystemText(path) : nil
+        return path.pointee == CChar(UInt8(ascii: "/")) ? OSString(path) : nil
     }
 
     static func randomBytes(_ count: Int) -> [UInt8] {
@@ -365,52 +375,55 @@ struct LaunchPreparation {
 extension LaunchPlan {
     /// Sets the program's environment and stop signal. With an image, also records the image and its working directory. Without
     /// one, also sets up the notification relay and the mounts of the name resolution files.
-    fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: ExecutableLocator)
+    fileprivate mutating func addInheritedEnvironment(
+        of image: ImageLaunchPlan?, _ programs: ExecutableLocator
+    )
         throws(LaunchFailure)
     {
         guard let image else {
             stopSignal = ImageSettings.signalNumber(configuration.image.stopSignal) ?? SIGTERM
-            notify = Directories.environmentVariable("NOTIFY_SOCKET").map {
-                NotifySocketPlan(manager: $0, relay: instanceDirectory + "/notify.sock")
+            notify = MeshDirectorySetup.environmentVariable("NOTIFY_SOCKET").map {
+                SystemdNotifySocketPaths(manager: $0, relay: instanceDirectory + "/notify.sock")
             }
-            if let inside = notify?.workloadPath, !masks.hides(inside), inside != notify?.relay {
+            if let inside = notify?.workloadPath, !masks.isPathMasked(inside), inside != notify?.relay {
                 throw LaunchFailure(
                     "the runtime directory \(paths.runtime) is too long for the NOTIFY_SOCKET proxy",
                     fix: "set MESH_RUNTIME_DIR to a shorter path")
             }
             addResolverFileMounts()
-            var variables = WorkloadEnvironment(SystemText.environment())
+            var variables = WorkloadEnvironment(OSString.environment())
             if !configuration.image.directory.isEmpty, let workingDirectory {
-                variables.set(SystemText(Array("PWD=".utf8) + workingDirectory.bytes))
+                variables.set(OSString(Array("PWD=".utf8) + workingDirectory.bytes))
             }
-            try DevicePlan(configuration.image, programs: programs).addVariables(&variables, unlessSetIn: [])
-            for variable in configuration.image.environment { variables.set(SystemText(variable)) }
+            try DeviceAccessPlan(configuration.image, programs: programs).addCDIVariables(
+                to: &variables, unlessSetIn: [])
+            for variable in configuration.image.environment { variables.set(OSString(variable)) }
             variables.applySandboxOverrides(
                 hasState: configuration.hasState, notifySocket: notify?.workloadPath)
             environment = variables.variables
             return
         }
-        try image.rejectMaskedVolumes(masks)
+        try image.throwIfAnyVolumeIsMasked(by: masks)
         self.image = image
         let isAlone = identity.writer == .anybody
         self.image?.rights.isAlone = isAlone
         stopSignal = image.program.stopSignal
-        workingDirectory = SystemText(image.program.directory)
-        environment = image.environment(hasState: configuration.hasState)
+        workingDirectory = OSString(image.program.directory)
+        environment = image.programEnvironment(hasStateStore: configuration.hasState)
     }
 
     /// Adds a program that has an image of its own.
-    fileprivate mutating func addProgramWithImage(
-        _ program: WorkloadProgram, _ prepared: ImagePreparation.PreparedImage
+    fileprivate mutating func addProgram(
+        _ program: WorkloadProgram, withOwnImage prepared: ImagePreparation.PreparedImage
     ) throws(LaunchFailure) {
         var image = prepared.image
-        try image.rejectMaskedVolumes(masks)
+        try image.throwIfAnyVolumeIsMasked(by: masks)
         // All programs share the workload's ID mapping, so that mapping decides whether this program is limited to a single ID.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
-            ProgramWithImage(
+            ProgramImagePlan(
                 name: program.name, image: image, command: prepared.command,
-                environment: image.environment(hasState: configuration.hasState))
+                environment: image.programEnvironment(hasStateStore: configuration.hasState))
         )
     }
 
@@ -418,16 +431,18 @@ extension LaunchPlan {
     fileprivate mutating func addResolverFileMounts() {
         for name in ["resolv.conf", "hosts"] {
             // If the file in /etc is a symlink, mount over the symlink itself, so that the symlink's target may change or be replaced.
-            let entry: String = MaskPlan.resolvingParentSymlinks("/etc/" + name)
-            let target: String = MaskPlan.resolvingSymlinks(entry)
-            for path in masks.hides(target) ? [entry, target] : [entry] {
-                masks.binds.append(MaskPlan.Bind("\(instanceDirectory)/\(name)", at: path, isReadOnly: true))
+            let entry: String = PathMaskPlan.resolvingParentSymlinks("/etc/" + name)
+            let target: String = PathMaskPlan.resolvingSymlinks(entry)
+            for path in masks.isPathMasked(target) ? [entry, target] : [entry] {
+                masks.binds.append(
+                    PathMaskPlan.BindMount("\(instanceDirectory)/\(name)", at: path, isReadOnly: true))
             }
         }
         if let notify {
             masks.binds.append(
-                MaskPlan.Bind(
-                    notify.relay, at: MaskPlan.resolvingParentSymlinks(notify.workloadPath), isReadOnly: false
+                PathMaskPlan.BindMount(
+                    notify.relay, at: PathMaskPlan.resolvingParentSymlinks(notify.workloadPath),
+                    isReadOnly: false
                 ))
         }
     }

@@ -3,9 +3,9 @@
 // Theory of operation
 //
 //   The launcher stays in its parent's namespaces and holds no key. It parses the arguments and config,
-//   starts the sidecar (`EarlyLaunchResources`) and, if none is running, the node. It plans the rest while the sidecar
+//   starts the sidecar (`EarlySidecarAndDirectory`) and, if none is running, the node. It plans the rest while the sidecar
 //   loads, forks the `NamespaceBuilder`, and supervises the workload (`LaunchSupervisor`). Finally it exits
-//   with the workload's status (`LaunchShutdown`).
+//   with the workload's status (`LauncherShutdownSequence`).
 //
 //   The launcher is single-threaded, because a multithreaded process cannot enter a user namespace. This also
 //   makes it safe for its children to run Swift after fork(2): no other thread can hold a lock.
@@ -17,17 +17,19 @@ import Workloads
 package enum Launcher {
     /// Runs the action given on the command line, then exits.
     package static func run() -> Never {
-        Descriptors.ensureStandardStreams()
-        let words = SystemText.arguments.dropFirst()
-        if words.first?.description == InsideIDsCommand.subcommand {
-            InsideIDsCommand.run(Array(words.dropFirst()))
+        FileDescriptorCleanup.ensureStandardStreams()
+        let words = OSString.arguments.dropFirst()
+        if words.first?.description == SubordinateIDsCommand.subcommand {
+            SubordinateIDsCommand.run(arguments: Array(words.dropFirst()))
         }
-        if words.first?.description == LimitSupportReport.subcommand { LimitSupportReport.run() }
-        let inherited = InheritedDescriptors.captureAndCloseUnsafe()
+        if words.first?.description == LimitSupportReport.subcommand {
+            LimitSupportReport.printReportAndExit()
+        }
+        let inherited = InheritedDescriptors.classifyAndCloseUnsafeDescriptors()
         let signals = InheritedSignals.saveAndBlockAll()
         do throws(LaunchFailure) {
             let arguments = try LaunchArguments(
-                parsing: SystemText.arguments.dropFirst().map(\.description))
+                parsing: OSString.arguments.dropFirst().map(\.description))
             try run(arguments, signals, inherited)
         } catch {
             StandardStreams.printError(error.description)
@@ -39,8 +41,8 @@ package enum Launcher {
         _ arguments: LaunchArguments, _ signals: InheritedSignals, _ inherited: InheritedDescriptors
     ) throws(LaunchFailure) -> Never {
         switch arguments.action {
-        case .help: printAndExit(Usage.text)
-        case .version: printAndExit("mesh-launch \(Usage.version)\n")
+        case .help: printAndExit(LauncherUsageText.text)
+        case .version: printAndExit("mesh-launch \(LauncherUsageText.version)\n")
         case .checkReadiness: try ContainerHook.ready.run()
         case .withdraw: try ContainerHook.withdraw.run()
         case .launch, .dryRun, .printConfiguration: break
@@ -51,7 +53,7 @@ package enum Launcher {
         }
         let programs = try ExecutableLocator.forCurrentExecutable()
         // Open the exit notice before the launcher switches to the workload's user.
-        let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()
+        let exitNotice: ProgramExitNoticeWriter? = ProgramExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: inherited.kept)
         let configuration = try preparation.loadConfiguration()
         if arguments.action == .printConfiguration {
@@ -65,7 +67,8 @@ package enum Launcher {
             StandardStreams.printError("warning: \(warning.error)")
         }
         // The cgroup is set up before the sidecar starts. Its limits don't apply to the sidecar.
-        let limited = arguments.action == .launch ? WorkloadCgroups.make(configuration) : nil
+        let limited =
+            arguments.action == .launch ? WorkloadCgroups.createIfLimitsConfigured(for: configuration) : nil
         defer { limited?.remove() }
         let supervisor: LaunchSupervisor
         do throws(LaunchFailure) {
@@ -75,36 +78,36 @@ package enum Launcher {
             guard let directory = preparation.earlyLaunch.directory,
                 let sidecar = preparation.earlyLaunch.sidecar
             else { printAndExit(plan.text) }
-            inherited.warnAboutClosed(for: plan)
+            inherited.warnAboutClosedDescriptors(expectedBy: plan)
             supervisor = try makeSupervisor(plan, signals, directory, sidecar)
         } catch {
             preparation.earlyLaunch.cleanUpAfterFailure()
             throw error
         }
-        LaunchShutdown(of: supervisor, after: supervisor.run()).run()
+        LauncherShutdownSequence(of: supervisor, after: supervisor.run()).run()
     }
 
     private static func makeSupervisor(
         _ planned: LaunchPlan, _ signals: InheritedSignals, _ directory: InstanceDirectory,
-        _ first: InitialSidecarProcess
+        _ first: EarlySpawnedSidecar
     ) throws(LaunchFailure) -> LaunchSupervisor {
         var plan = planned
         try directory.populate(plan)
         do throws(LaunchFailure) {
-            try plan.image?.changes.createAndLockDirectories()
-            for part in plan.parts { try part.image.changes.prepareForExtraProgram() }
-            let log = try OutputLog.make(plan)
+            try plan.image?.changes.createAndLockTemporaryDirectories()
+            for part in plan.parts { try part.image.changes.createExtraProgramDirectories() }
+            let log = try ProgramOutputLogger.make(plan)
             plan.output = log?.writers ?? []
-            plan.digest = plan.digest ?? plan.executable.certifiedDigests(cache: plan.paths.cache)
+            plan.digest = plan.digest ?? plan.executable.digestsForCertificate(cache: plan.paths.cache)
             let sidecar = SidecarSupervisor(
                 plan: plan, first: first, log: plan.logsToStandardError ? nil : directory.log,
                 digest: plan.digest)
-            RootResourceLimits.raise(for: plan)
-            let handles = try LaunchHandles(plan, signals, directory, first, log)
+            RootResourceLimitRaiser.raiseLimits(for: plan)
+            let handles = try LaunchChannels(plan, signals, directory, first, log)
             return LaunchSupervisor(
                 handles, plan: plan, signals: signals, directory: directory, sidecar: sidecar, log: log)
         } catch {
-            plan.image?.changes.removeObsoleteChanges(inUserNamespace: first.userNamespace)
+            plan.image?.changes.deleteObsoleteChangeDirectories(inUserNamespace: first.userNamespace)
             throw error
         }
     }
@@ -117,7 +120,7 @@ package enum Launcher {
 
 /// The process ID of the `NamespaceBuilder` child, and the launcher's end of every communication channel. The initializer forks
 /// that child, unless the workload is a gateway.
-struct LaunchHandles {
+struct LaunchChannels {
     let signals: Int32
     let builder: pid_t
     let builderChannel: Int32
@@ -125,15 +128,15 @@ struct LaunchHandles {
     /// Writing a byte to this pipe starts the workload.
     let startPipe: Int32
     let notify: SystemdNotifyRelay?
-    let docker: DockerSocket?
+    let docker: EmulatedDockerSocket?
 
     init(
         _ plan: LaunchPlan, _ inherited: InheritedSignals, _ directory: InstanceDirectory,
-        _ sidecar: InitialSidecarProcess,
-        _ log: OutputLog?
+        _ sidecar: EarlySpawnedSidecar,
+        _ log: ProgramOutputLogger?
     ) throws(LaunchFailure) {
         signals = try InheritedSignals.makeSignalDescriptor()
-        docker = try DockerSocket(plan)
+        docker = try EmulatedDockerSocket(plan)
         if plan.configuration.isGateway {
             builder = 0
             builderChannel = -1
@@ -144,8 +147,8 @@ struct LaunchHandles {
             return
         }
         notify = try plan.notify.map { (notify) throws(LaunchFailure) in try SystemdNotifyRelay(notify) }
-        let (builderChannel, builderEnd) = try Packet.makeSocketPair()
-        let (initChannel, initEnd) = try Packet.makeSocketPair()
+        let (builderChannel, builderEnd) = try UnixSocketPacket.makeSocketPair()
+        let (initChannel, initEnd) = try UnixSocketPacket.makeSocketPair()
         var start: [Int32] = [-1, -1]
         try checked(pipe(&start), "pipe")
         try checked(Socket.set(.socketLevel(SO_PASSCRED), on: initChannel) ? 0 : -1, "SO_PASSCRED")
@@ -160,7 +163,7 @@ struct LaunchHandles {
             ]
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []) + (plan.exitNotice.map { [$0.descriptor] } ?? []))
-        self.builder = try Spawn.fork("the namespace setup process") { builder.run() }
+        self.builder = try ProgramSpawner.fork("the namespace setup process") { builder.run() }
         // The launcher also closes its copies of the inherited descriptors. A process that waits for EOF on one of them then
         // waits only for the program.
         for descriptor in [builderEnd, initEnd, start[0]] + plan.handed + plan.output

@@ -56,8 +56,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     ///   - suffix: six random letters and digits, used to generate a name for an unnamed workload.
     ///   - trustDomain: the local trust domain, for names that include it.
     ///   - runs: false if the configuration is only printed, and so needs no command.
-    package func mergedConfiguration(
-        over file: WorkloadConfiguration?, command: [String], nameSuffix suffix: String,
+    package func effectiveConfiguration(
+        overriding file: WorkloadConfiguration?, command: [String], nameSuffix suffix: String,
         trustDomain: String? = nil,
         requiresCommand runs: Bool = true
     ) throws(LaunchFailure) -> WorkloadConfiguration {
@@ -72,7 +72,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             .first ?? ""
         let made: WorkloadConfiguration
         do throws(ConfigurationError) {
-            let name = try workloadName(over: file, program: program, suffix: suffix)
+            let name = try resolveWorkloadName(configFile: file, program: program, randomSuffix: suffix)
             var configuration = file ?? WorkloadConfiguration(workload: name.workload)
             configuration.workload = name.workload
             configuration.isNamed = name.isNamed
@@ -107,8 +107,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return made
     }
 
-    private func workloadName(
-        over file: WorkloadConfiguration?, program: String, suffix: String
+    private func resolveWorkloadName(
+        configFile file: WorkloadConfiguration?, program: String, randomSuffix suffix: String
     ) throws(ConfigurationError) -> (workload: WorkloadName, isNamed: Bool) {
         let space = namespace ?? file?.workload.namespace ?? "default"
         if let name {
@@ -133,12 +133,12 @@ package struct ConfigurationOverrides: Equatable, Sendable {
                 try ConfigurationGrammar.parseWorkloadName(namespace: space, name: file.workload.name), true
             )
         }
-        let made = ConfigurationOverrides.generatedName(program: program, suffix: suffix)
+        let made = ConfigurationOverrides.generateWorkloadName(program: program, suffix: suffix)
         return (try ConfigurationGrammar.parseWorkloadName(namespace: space, name: made), false)
     }
 
     /// Returns a generated workload name of the form `<basename>-<suffix>`, which is a valid DNS label.
-    static func generatedName(program: String, suffix: String) -> String {
+    static func generateWorkloadName(program: String, suffix: String) -> String {
         let base = program.split(separator: "/").last.map(String.init) ?? program
         var label = base.lowercased().utf8.map { byte in
             let isPlain =

@@ -32,17 +32,17 @@ enum ConfigurationCache {
                 return configuration
             }
         }
-        let (bytes, configuration) = try compile(path, programs: programs)
+        let (bytes, configuration) = try compileInSubprocess(path, programs: programs)
         store(bytes, as: kept, paths: paths, account: account)
         return configuration
     }
 
-    private static func compile(
+    private static func compileInSubprocess(
         _ path: String, programs: ExecutableLocator
     ) throws(LaunchFailure) -> ([UInt8], WorkloadConfiguration) {
         var output: [UInt8] = []
         let words = [try programs.meshExecutablePath("mesh"), "config", "compile", path]
-        let status = WaitStatus(raw: try Spawn.run(words, output: &output))
+        let status = WaitStatus(raw: try ProgramSpawner.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
                 "cannot load the config file \(path)",
@@ -63,9 +63,9 @@ enum ConfigurationCache {
     private static func store(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: UnixAccount) {
         let directory = paths.cache + "/config"
         do throws(LaunchFailure) {
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 paths.cache, owner: account.userID, overrideVariable: "MESH_CACHE_DIR")
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(path, with: bytes, isDurable: false, draft: draft))
@@ -96,7 +96,7 @@ enum ConfigurationCache {
         lseek(file, 0, SEEK_SET)
         var output: [UInt8] = []
         let words = [try programs.meshExecutablePath("mesh"), "config", "print"]
-        let status = WaitStatus(raw: try Spawn.run(words, input: file, output: &output))
+        let status = WaitStatus(raw: try ProgramSpawner.run(words, input: file, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure("`\(words.joined(separator: " "))` failed with \(status.text)", fix: "")
         }

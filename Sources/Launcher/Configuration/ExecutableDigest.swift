@@ -13,7 +13,7 @@ enum ExecutableDigest {
     private static let settled = 2
 
     /// Returns the digest of `file`, or nil if the file is too large or can't be read completely. Uses a cached digest if there is one.
-    static func digest(_ file: OpenFile, cache: String) -> [UInt8]? {
+    static func digest(_ file: OpenFileWithMetadata, cache: String) -> [UInt8]? {
         guard file.stamp.size <= bytesMaximum else { return nil }
         let directory = cache + "/digests"
         let stamp = file.stamp
@@ -24,9 +24,9 @@ enum ExecutableDigest {
         guard let digest = hash(file.descriptor) else { return nil }
         guard time(nil) - max(stamp.modified[0], stamp.changed[0]) >= settled else { return digest }
         do throws(LaunchFailure) {
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 cache, owner: geteuid(), overrideVariable: "MESH_CACHE_DIR")
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: geteuid(), overrideVariable: "MESH_CACHE_DIR")
             let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))

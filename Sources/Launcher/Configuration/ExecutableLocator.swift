@@ -20,32 +20,32 @@ struct ExecutableLocator: Equatable, Sendable {
     func meshExecutablePath(_ name: String) throws(LaunchFailure) -> String {
         let near = directory + "/" + name
         if access(near, X_OK) == 0 { return near }
-        if case .found(let path) = ExecutableLocator.search(SystemText(name)) { return path.description }
+        if case .found(let path) = ExecutableLocator.search(OSString(name)) { return path.description }
         throw LaunchFailure(
             "\(name) not found in \(directory) or on the PATH",
             fix: "install all mesh executables together")
     }
 
     enum SearchResult: Equatable {
-        case found(SystemText)
-        case notExecutable(SystemText)
+        case found(OSString)
+        case notExecutable(OSString)
         case notFound
     }
 
     /// Finds the file that execvp(3) would run.
-    static func search(_ name: SystemText) -> SearchResult {
-        search(name, path: getenv("PATH").map { SystemText($0).bytes })
+    static func search(_ name: OSString) -> SearchResult {
+        search(name, path: getenv("PATH").map { OSString($0).bytes })
     }
 
     /// Searches for `name` as execvp(3) does, using `path` as the value of PATH.
-    static func search(_ name: SystemText, path: [UInt8]?) -> SearchResult {
+    static func search(_ name: OSString, path: [UInt8]?) -> SearchResult {
         let slash = UInt8(ascii: "/")
         if name.bytes.contains(slash) { return checkExecutable(name) }
-        var denied: SystemText?
+        var denied: OSString?
         let list = path ?? []
         let directories = list.isEmpty ? Array("/usr/local/bin:/usr/bin:/bin".utf8) : list
         for directory in directories.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false) {
-            let path = SystemText(
+            let path = OSString(
                 (directory.isEmpty ? [UInt8(ascii: ".")] : directory) + [slash] + name.bytes)
             switch checkExecutable(path) {
             case .found: return .found(path)
@@ -56,7 +56,7 @@ struct ExecutableLocator: Equatable, Sendable {
         return denied.map { .notExecutable($0) } ?? .notFound
     }
 
-    private static func checkExecutable(_ path: SystemText) -> SearchResult {
+    private static func checkExecutable(_ path: OSString) -> SearchResult {
         let name = path.cString
         var status = stat()
         guard stat(name, &status) == 0 else { return errno == EACCES ? .notExecutable(path) : .notFound }

@@ -11,16 +11,20 @@ import Workloads
 enum PersistentRuntimeDirectory {
     /// Sets up the persistent runtime directory if possible. Otherwise the login session's runtime directory stays in use.
     static func setUp(for account: UnixAccount) {
-        guard account.userID != 0, Directories.environmentVariable("MESH_RUNTIME_DIR") == nil else { return }
-        let session = Directories.paths(for: account)
-        let lasting = Directories.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
+        guard account.userID != 0, MeshDirectorySetup.environmentVariable("MESH_RUNTIME_DIR") == nil else {
+            return
+        }
+        let session = MeshDirectorySetup.paths(for: account)
+        let lasting = MeshDirectorySetup.paths(
+            for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
         // Keep the login session's runtime directory if workloads or a node are already running in it.
         guard session.runtime != lasting.runtime,
             FileBytes.entryNames(inDirectory: session.instancesDirectory).isEmpty,
-            Directories.isLink(session.nodeDirectory) || NodeStarter.listenerPID(session.topicsSocket) == nil
+            MeshDirectorySetup.isSymbolicLink(session.nodeDirectory)
+                || NodeStarter.pidOfListeningProcess(socketPath: session.topicsSocket) == nil
         else { return }
         func make(_ directory: String) -> Bool {
-            (try? Directories.createPrivateDirectory(
+            (try? MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: account.userID, overrideVariable: "MESH_STATE_DIR"))
                 != nil
         }
@@ -31,7 +35,7 @@ enum PersistentRuntimeDirectory {
         for (link, target) in [
             (session.nodeDirectory, lasting.nodeDirectory),
             (session.instancesDirectory, lasting.instancesDirectory),
-        ] where !Directories.isLink(link) {
+        ] where !MeshDirectorySetup.isSymbolicLink(link) {
             _ = try? removeTree(link)
             symlink(target, link)
         }

@@ -15,7 +15,7 @@ struct UnixAccount: Equatable, Sendable {
     /// is set.
     static func current() -> UnixAccount {
         var account = UnixAccount(userID: geteuid(), groupID: getegid(), name: "\(geteuid())", home: nil)
-        if account.userID == 0, let home = Directories.environmentVariable("HOME") {
+        if account.userID == 0, let home = MeshDirectorySetup.environmentVariable("HOME") {
             account.name = "root"
             account.home = home
             return account

@@ -3,9 +3,9 @@
 import Workloads
 
 package struct WorkloadEnvironment: Equatable, Sendable {
-    package private(set) var variables: [SystemText]
+    package private(set) var variables: [OSString]
 
-    package init(_ variables: [SystemText]) { self.variables = variables }
+    package init(_ variables: [OSString]) { self.variables = variables }
 
     /// Sets and removes the variables that must differ for the workload.
     ///
@@ -43,7 +43,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
     private func isSet(_ name: String) -> Bool { value(name)?.isEmpty == false }
 
     /// Sets `NAME=value`, replacing the name's earlier value.
-    package mutating func set(_ variable: SystemText) {
+    package mutating func set(_ variable: OSString) {
         let name = variable.bytes.prefix { $0 != UInt8(ascii: "=") }
         set(String(decoding: name, as: UTF8.self), Array(variable.bytes.dropFirst(name.count + 1)))
     }
@@ -58,7 +58,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
     /// Sets a variable. An existing variable keeps its position in the list.
     private mutating func set(_ name: String, _ value: [UInt8]) {
         let start = Array("\(name)=".utf8)
-        let variable = SystemText(start + value)
+        let variable = OSString(start + value)
         let index = variables.firstIndex { $0.bytes.starts(with: start) }
         variables.removeAll { $0.bytes.starts(with: start) }
         variables.insert(variable, at: index ?? variables.count)

@@ -6,11 +6,11 @@ import CLinuxShims
 import Glibc
 
 struct DirectorySandbox {
-    private var directory: SystemText?
+    private var directory: OSString?
     private var makesDevices = true
 
     /// Removes the sandbox's options from the beginning of a command.
-    init(taking words: inout [SystemText]) {
+    init(taking words: inout [OSString]) {
         if words.first?.description == "--no-devices" {
             makesDevices = false
             words.removeFirst()

@@ -7,7 +7,7 @@
 //   2. Everything to be mounted in it (name resolution files, devices, volumes) is cloned as a detached mount.
 //   3. The overlay becomes the root, and the host's tree is unmounted.
 //   4. The detached mounts are attached, at paths that can now resolve only within the image. A host directory that contains a
-//      masked (hidden) path gets its masks (`MaskedTree`) before anything deeper is attached.
+//      masked (hidden) path gets its masks (`MaskedMountTree`) before anything deeper is attached.
 //   The workload's mount namespace is owned by the less privileged user namespace B, in which all these mounts are locked.
 
 import CLinuxShims
@@ -16,7 +16,7 @@ import Primitives
 import Workloads
 
 struct ImageMounts {
-    @Boxed private(set) var image: ImagePlan
+    @Boxed private(set) var image: ImageLaunchPlan
     let mounts: WorkloadMounts
 
     private var plan: LaunchPlan { mounts.plan }
@@ -25,7 +25,7 @@ struct ImageMounts {
         let tree: Int32
         let target: String
         /// The masks to apply, if the mount is a host directory that contains paths hidden from the workload.
-        var masked: MaskedTree?
+        var masked: MaskedMountTree?
     }
 
     private static let devices = ["null", "zero", "full", "random", "urandom", "tty"]
@@ -41,20 +41,21 @@ struct ImageMounts {
         let processes = try cloneMount("/proc", at: "/proc", isRecursive: true)
         let system = mounts.hasOwnDevices ? try cloneMount("/sys", at: "/sys") : nil
         for socket in image.sockets {
-            held.append(try cloneHostMount(MaskPlan.resolvingSymlinks(socket), at: socket, access: .writable))
+            held.append(
+                try cloneHostMount(PathMaskPlan.resolvingSymlinks(socket), at: socket, access: .writable))
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
             // Don't resolve symlinks in a nested volume's path, because a workload could have created them.
-            let real: String = volume.isNested ? path : MaskPlan.resolvingSymlinks(path)
-            try ImagePlan.rejectIfMasked(path: real, plan.masks)
+            let real: String = volume.isNested ? path : PathMaskPlan.resolvingSymlinks(path)
+            try ImageLaunchPlan.throwIfVolumePathIsMasked(real, by: plan.masks)
             volumes[volume.target] = try cloneHostMount(
                 real, at: volume.target,
                 access: volume.isReadOnly ? .readOnly : volume.followsHost ? .following : .writable)
         }
         try checked(fchdir(root), "cannot enter the image's file system")
         close(root)
-        try checked(mesh_change_root(), "cannot pivot_root into the image", fix: containerAdvice)
+        try checked(mesh_change_root(), "cannot pivot_root into the image", fix: adviceIfDeniedByContainer)
         for tree in [processes, system].compactMap({ $0 }) { try attachMount(tree) }
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
@@ -71,7 +72,7 @@ struct ImageMounts {
     }
 
     /// Gives the workload its own UTS, IPC and (if possible) cgroup namespaces, and sets its hostname.
-    static func isolateHostNameAndIPC(of image: ImagePlan) throws(LaunchFailure) {
+    static func isolateHostNameAndIPC(of image: ImageLaunchPlan) throws(LaunchFailure) {
         try checked(
             mesh_unshare(Int32(MESH_NEW_HOST_NAME | MESH_NEW_IPC)),
             "cannot create the UTS and IPC namespaces")
@@ -128,7 +129,7 @@ struct ImageMounts {
     }
 
     /// Clones a host path as a detached mount, and prepares its masks if needed. `source` must contain no symlinks.
-    private func cloneHostMount(_ source: String, at target: String, access: MaskedTree.Access)
+    private func cloneHostMount(_ source: String, at target: String, access: MaskedMountTree.MountAccess)
         throws(LaunchFailure) -> DetachedMount
     {
         let isProtected: Bool = plan.masks.binds.contains { $0.target == source && $0.isReadOnly }
@@ -136,7 +137,7 @@ struct ImageMounts {
             source, at: target, isReadOnly: access == .readOnly || isProtected, isRecursive: true,
             followsLinks: false, followsHost: access == .following && !isProtected)
         if plan.masks.containsProtectedPaths(source) {
-            held.masked = try mounts.prepareMaskedTree(of: source, access: access)
+            held.masked = try mounts.prepareMasksForHostDirectory(source, access: access)
         }
         return held
     }
@@ -155,7 +156,7 @@ struct ImageMounts {
         var held: [String: DetachedMount] = [:]
         for volume in image.volumes {
             guard case .kept(let directory) = volume.source else { continue }
-            if volume.isScratch { try VolumeSeeding.createWorldWritable(directory) }
+            if volume.isScratch { try VolumeSeeding.createWorldWritableDirectory(directory) }
             // Don't populate a volume that lies inside a workload-writable directory, because a symlink there could redirect the
             // image's files anywhere.
             if !volume.isNested {
@@ -178,7 +179,7 @@ struct ImageMounts {
         if isDirectory {
             try makeDirectory(target)
         } else {
-            target = try MountSetup.fileMountPoint(for: target)
+            target = try MountSetup.resolveOrCreateFileMountPoint(for: target)
         }
         try checked(mesh_move_mount(held.tree, target), "cannot mount over \(target) in the image") {
             code in
@@ -198,7 +199,11 @@ struct ImageMounts {
     private func createDeviceSymlink(_ link: CDIContainerEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // Don't create links inside volumes, because their files belong to the host.
-        guard !image.volumes.contains(where: { MaskPlan.containsPath($0.target, link.target) }) else {
+        guard
+            !image.volumes.contains(where: {
+                PathMaskPlan.isPathWithin(directory: $0.target, path: link.target)
+            })
+        else {
             return
         }
         try makeDirectory(directory)
@@ -210,7 +215,9 @@ struct ImageMounts {
         var parent = ""
         for part in path.split(separator: "/") {
             parent += "/" + part
-            guard mkdir(parent, 0o755) < 0, errno != EEXIST, !Directories.exists(parent) else { continue }
+            guard mkdir(parent, 0o755) < 0, errno != EEXIST, !MeshDirectorySetup.exists(parent) else {
+                continue
+            }
             throw LaunchFailure(
                 "cannot create the directory \(parent) in the image: \(errorText(errno))", fix: "")
         }
@@ -227,12 +234,12 @@ struct ImageMounts {
     }
 
     private func mountDevices(_ devices: [DetachedMount]) throws(LaunchFailure) {
-        func checkMountResult(_ result: Int32, _ what: String) throws(LaunchFailure) {
+        func throwIfMountFailed(_ result: Int32, _ what: String) throws(LaunchFailure) {
             try checked(result, "cannot mount \(what) in the image")
         }
         try makeDirectory("/dev")
         let flags = MountFlag.noSetUserID
-        try checkMountResult(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
+        try throwIfMountFailed(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
         for device in devices {
             let path = "/dev/" + device.target
             let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666), "cannot create \(path)")
@@ -245,9 +252,9 @@ struct ImageMounts {
         // GID 5 is the tty group in every distribution. Retry without it, because a single-ID user namespace doesn't map it.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
         if mount("devpts", "/dev/pts", "devpts", still, terminals + ",gid=5") < 0 {
-            try checkMountResult(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")
+            try throwIfMountFailed(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")
         }
-        try checkMountResult(
+        try throwIfMountFailed(
             mount("shm", "/dev/shm", "tmpfs", still | MountFlag.noDevices, "mode=1777"), "/dev/shm")
         _ = mount("mqueue", "/dev/mqueue", "mqueue", still | MountFlag.noDevices, nil)
         for (link, target) in [

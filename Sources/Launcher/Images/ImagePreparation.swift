@@ -1,4 +1,4 @@
-// Builds the `ImagePlan` for a configuration with an image, pulling the image if it isn't on this host.
+// Builds the `ImageLaunchPlan` for a configuration with an image, pulling the image if it isn't on this host.
 
 import Glibc
 import Identity
@@ -21,25 +21,25 @@ struct ImagePreparation {
     /// scratch directories if this key is unchanged.
     var scratchBase: String?
     /// This program's name, and the writable layer of the workload's first program. Set in a workload that has several programs.
-    var part: (name: String, first: ImageChanges)?
+    var part: (name: String, first: ImageWritableLayer)?
 
     private var transfer: FileTransfer? { keepsChanges ? FileTransfer.fromEnvironment : nil }
 
     struct PreparedImage {
-        @Boxed private(set) var image: ImagePlan
+        @Boxed private(set) var image: ImageLaunchPlan
         let identity: IDMappingPlan
-        let executable: OpenExecutable
-        let command: [SystemText]
+        let executable: PinnedExecutable
+        let command: [OSString]
     }
 
     /// Finds or pulls the image, and plans its volumes, user and command.
     ///
     /// - Parameter given: the command from the command line or the configuration; may be empty.
-    func prepare(_ given: [SystemText]) throws(LaunchFailure) -> PreparedImage {
+    func prepare(_ given: [OSString]) throws(LaunchFailure) -> PreparedImage {
         let settings = configuration.image
         let (stored, lock) = try findOrPullImage()
-        let devices = try DevicePlan(settings, programs: programs)
-        let changes = try openChanges(stored)
+        let devices = try DeviceAccessPlan(settings, programs: programs)
+        let changes = try openWritableLayer(over: stored)
         let declared = try configuredVolumeMounts(sharing: part?.first ?? changes)
         let volumes =
             declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
@@ -47,34 +47,36 @@ struct ImagePreparation {
             .filter { target in !volumes.contains { $0.target == target } }
             .map { (target) throws(LaunchFailure) in
                 MountedVolume(
-                    source: try imageVolumeSource(at: target, changes), target: target, isReadOnly: false)
+                    source: try resolveImageDeclaredVolume(at: target, changes: changes), target: target,
+                    isReadOnly: false)
             }
         // Sort by path length, so that a nested volume is mounted after its parent.
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
-        let tree = try ImageTree(
+        let tree = try LayeredImageFileLookup(
             image: paths.unpackedImageDirectory(stored), changes: changes.upper, volumes: all)
-        defer { tree.closeAll() }
+        defer { tree.closeRootDescriptors() }
         let user = try resolveUser(stored, tree)
         let program = ImageProgramStartSettings(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
-            terminal: Directories.environmentVariable("TERM"))
+            terminal: MeshDirectorySetup.environmentVariable("TERM"))
         // Preserve the user-supplied arguments byte for byte.
-        let command = program.words.dropLast(given.count).map { SystemText($0) } + given
+        let command = program.words.dropLast(given.count).map { OSString($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
             throw LaunchFailure(
                 "the image \(settings.name) has no default command",
                 fix: "add a command after --, or set \"command:\"")
         }
         let word =
-            command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
-        let identity = try IDMappingPlan.forImage(account, user: user, hasOneOwner: stored.hasOneOwner)
+            command.first ?? OSString(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
+        let identity = try IDMappingPlan.forProgramInImage(
+            launcherAccount: account, imageUser: user, hasOneOwner: stored.hasOneOwner)
         // Include the primary group in the supplementary groups, as login does. Otherwise a setgid program could drop it.
         let groups: [UInt32] = [user.groupID] + (user.groups + devices.groups).filter { $0 != user.groupID }
-        let rights = ImageCredentials(
+        let rights = ImageProcessCredentials(
             user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody,
             groups: devices.keepsGroups ? nil : groups)
         return PreparedImage(
-            image: ImagePlan(
+            image: ImageLaunchPlan(
                 stored: stored, program: program, hostName: hostName, rights: rights,
                 isReadOnly: settings.isReadOnly, changes: changes, volumes: all,
                 sockets: configuration.sockets, devices: devices, ownVariables: settings.environment,
@@ -92,10 +94,12 @@ struct ImagePreparation {
         } catch {
             throw LaunchFailure(error)
         }
-        let ordered = Directories.environmentVariable(MeshPaths.orderedImageName).flatMap {
+        let ordered = MeshDirectorySetup.environmentVariable(MeshPaths.orderedImageName).flatMap {
             ImageDigests(parsing: $0)[name]
         }
-        if let found = lockedImage(name, ordered: ordered) ?? (isDry ? lockedImage(name) : nil) {
+        if let found = findAndLockImage(name, requiredDigest: ordered)
+            ?? (isDry ? loadAndLockStoredImage(name) : nil)
+        {
             return found
         }
         guard !isDry else {
@@ -104,17 +108,17 @@ struct ImagePreparation {
                 fix: "run mesh image pull \(name.shortName)")
         }
         // Retry before falling back to a different local image with the same name, because other hosts may be slow to respond.
-        let hasOther: Bool = Directories.exists(paths.imageMetadataFile(name))
+        let hasOther: Bool = MeshDirectorySetup.exists(paths.imageMetadataFile(name))
         for attempt in 0..<(hasOther && ordered != nil ? ImagePreparation.orderedAttempts : 1) {
             if attempt > 0 { sleep(1) }
             guard try pull(name) == .exited(code: 0) else { continue }
-            if let found = lockedImage(name, ordered: ordered) { return found }
+            if let found = findAndLockImage(name, requiredDigest: ordered) { return found }
             break
         }
-        guard let ordered, let other = lockedImage(name) else {
+        guard let ordered, let other = loadAndLockStoredImage(name) else {
             throw LaunchFailure("cannot pull the image \(name.shortName)", fix: "see the error above")
         }
-        guard Directories.environmentVariable(MeshPaths.exactImageName) == nil else {
+        guard MeshDirectorySetup.environmentVariable(MeshPaths.exactImageName) == nil else {
             throw LaunchFailure(
                 "no host provides \(name.shortName) (\(ordered)), and the local image with that name differs",
                 fix: "bring back a host that has the image, or run mesh apply here to use the local image")
@@ -126,9 +130,11 @@ struct ImagePreparation {
 
     /// Finds and locks the local image whose digest the deployment order specifies (`ordered`). If `ordered` is nil, matches by
     /// name alone.
-    private func lockedImage(_ name: ContainerImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
-        if let ordered, let pinned = lockedImage(name, pinned: ordered) { return pinned }
-        guard let found = lockedImage(name) else { return nil }
+    private func findAndLockImage(_ name: ContainerImageName, requiredDigest ordered: String?) -> (
+        StoredImage, lock: Int32
+    )? {
+        if let ordered, let pinned = loadAndLockStoredImage(name, pinnedDigest: ordered) { return pinned }
+        guard let found = loadAndLockStoredImage(name) else { return nil }
         if found.0.digest == ordered ?? found.0.digest { return found }
         close(found.lock)
         return nil
@@ -151,7 +157,7 @@ struct ImagePreparation {
         }
         var output: [UInt8] = []
         let words = [try programs.meshExecutablePath("mesh"), "image", "pull", name.shortName]
-        return WaitStatus(raw: try Spawn.run(words, output: &output))
+        return WaitStatus(raw: try ProgramSpawner.run(words, output: &output))
     }
 
     private static let registryVariables = [
@@ -160,7 +166,7 @@ struct ImagePreparation {
     ]
 
     /// Returns the stored image with a lock that keeps its files from being removed, or nil if the image is missing or can't be locked.
-    private func lockedImage(_ name: ContainerImageName, pinned digest: String? = nil) -> (
+    private func loadAndLockStoredImage(_ name: ContainerImageName, pinnedDigest digest: String? = nil) -> (
         StoredImage, lock: Int32
     )? {
         let file = digest.map { paths.imageMetadataFile(name, pinned: $0) } ?? paths.imageMetadataFile(name)
@@ -176,24 +182,28 @@ struct ImagePreparation {
         return (stored, tree)
     }
 
-    private func openChanges(_ stored: StoredImage) throws(LaunchFailure) -> ImageChanges {
-        if isDry { return ImageChanges(planned: paths) }
+    private func openWritableLayer(over stored: StoredImage) throws(LaunchFailure) -> ImageWritableLayer {
+        if isDry { return ImageWritableLayer(planned: paths) }
         guard keepsChanges, configuration.isNamed else {
-            return part.map { ImageChanges(of: $0.name, beside: $0.first) }
-                ?? ImageChanges(of: instance, in: paths)
+            return part.map { ImageWritableLayer(of: $0.name, beside: $0.first) }
+                ?? ImageWritableLayer(of: instance, in: paths)
         }
-        let generation: [String] = [Directories.environmentVariable(MeshPaths.filesGenerationName)].compactMap
-        { $0 }
+        let generation: [String] = [MeshDirectorySetup.environmentVariable(MeshPaths.filesGenerationName)]
+            .compactMap { $0 }
         let base: String = ([stored.digest] + configuration.image.volumes.map(\.spelling) + generation)
             .joined(separator: "\n")
-        if transfer != nil { return try ImageChanges(stopped: configuration.workload, over: base, in: paths) }
-        if let part { return try ImageChanges(keptOf: part.name, beside: part.first, over: base) }
-        let changes = try ImageChanges(keptOf: configuration.workload, over: base, in: paths)
-        try changes.discardStaleScratch(over: scratchBase.map { $0 + stored.digest })
+        if transfer != nil {
+            return try ImageWritableLayer(stopped: configuration.workload, over: base, in: paths)
+        }
+        if let part { return try ImageWritableLayer(keptOf: part.name, beside: part.first, over: base) }
+        let changes = try ImageWritableLayer(keptOf: configuration.workload, over: base, in: paths)
+        try changes.discardStaleScratchDirectories(currentVersion: scratchBase.map { $0 + stored.digest })
         return changes
     }
 
-    private func resolveUser(_ stored: StoredImage, _ tree: ImageTree) throws(LaunchFailure) -> ImageUser {
+    private func resolveUser(_ stored: StoredImage, _ tree: LayeredImageFileLookup) throws(LaunchFailure)
+        -> ImageUser
+    {
         let text =
             switch configuration.user {
             case .automatic: stored.user
@@ -207,14 +217,14 @@ struct ImagePreparation {
     }
 
     private func findExecutable(
-        _ word: SystemText, _ program: ImageProgramStartSettings, in tree: ImageTree
-    ) throws(LaunchFailure) -> OpenExecutable {
+        _ word: OSString, _ program: ImageProgramStartSettings, in tree: LayeredImageFileLookup
+    ) throws(LaunchFailure) -> PinnedExecutable {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
-        guard transfer == nil else { return OpenExecutable(path: word, file: nil, interpreter: nil) }
+        guard transfer == nil else { return PinnedExecutable(path: word, file: nil, interpreter: nil) }
         switch tree.findCommand(word.description, searchPath: path, workingDirectory: program.directory) {
         case .found(let found): return found
-        case .hidden: return OpenExecutable(path: word, file: nil, interpreter: nil)
+        case .hidden: return PinnedExecutable(path: word, file: nil, interpreter: nil)
         case .notExecutable(let path):
             throw LaunchFailure(
                 "\(path) is not executable in the image \(image)",
@@ -233,7 +243,7 @@ struct ImagePreparation {
     /// Returns the mounts for the volumes in the configuration.
     ///
     /// - Parameter changes: the first program's changes, which hold the directories that all programs share.
-    private func configuredVolumeMounts(sharing changes: ImageChanges) throws(LaunchFailure)
+    private func configuredVolumeMounts(sharing changes: ImageWritableLayer) throws(LaunchFailure)
         -> [MountedVolume]
     {
         var mounted: [MountedVolume] = []
@@ -241,7 +251,7 @@ struct ImagePreparation {
             let source: MountedVolume.Source
             switch volume.source {
             case .memory where volume.isDockerSocket:
-                source = .kept(DockerSocket.socketPath(in: paths.instanceDirectory(instance)))
+                source = .kept(EmulatedDockerSocket.socketPath(in: paths.instanceDirectory(instance)))
             case .memory where volume.scratch != nil: source = .kept("\(changes.scratch)/\(volume.sharing)")
             case .memory(let size):
                 source =
@@ -251,9 +261,9 @@ struct ImagePreparation {
                         SharedMemoryDirectory.directoryPath(
                             volume.sharing, in: paths.instanceDirectory(instance)))
             case .path(let path):
-                if let mount = runnerMountOverride(at: volume.target), mount.path != nil {
+                if let mount = replacementMountFromRunner(at: volume.target), mount.path != nil {
                     source =
-                        if let files = mount.files { try projectDirectorySource(files) } else {
+                        if let files = mount.files { try resolveProjectDirectoryMount(files) } else {
                             try bindSource(mount)
                         }
                 } else {
@@ -265,7 +275,7 @@ struct ImagePreparation {
                 MountedVolume(
                     source: source, target: volume.target, isReadOnly: volume.isReadOnly,
                     isScratch: volume.scratch != nil,
-                    isNested: runnerMountOverride(at: volume.target)?.subpath.isEmpty == false,
+                    isNested: replacementMountFromRunner(at: volume.target)?.subpath.isEmpty == false,
                     followsHost: volume.followsHost))
         }
         return mounted
@@ -275,7 +285,7 @@ struct ImagePreparation {
         let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
         if !isDry {
             for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
-                try Directories.createPrivateDirectory(
+                try MeshDirectorySetup.createPrivateDirectory(
                     parent, owner: account.userID, overrideVariable: "MESH_STATE_DIR")
                 // Make the directory private even if it already existed, because volumes may contain set-user-ID programs from images.
                 chmod(parent, 0o700)
@@ -283,40 +293,41 @@ struct ImagePreparation {
         }
         // Treat a volume that is a symlink like a bind-mounted host directory. The symlink's target may contain mesh's own
         // directories, so the masks that hide them must apply.
-        return Directories.isLink(directory)
+        return MeshDirectorySetup.isSymbolicLink(directory)
             ? .host(try resolveOrCreateHostPath(directory)) : .kept(directory)
     }
 
     /// Returns the mount that the runner substitutes for the bind mount or image-declared volume at `target`, if any.
-    private func runnerMountOverride(at target: String) -> Mount? {
-        Directories.environmentVariable([Mount].variableName).flatMap([Mount].init(variable:))?.first {
+    private func replacementMountFromRunner(at target: String) -> Mount? {
+        MeshDirectorySetup.environmentVariable([Mount].variableName).flatMap([Mount].init(variable:))?.first {
             $0.program == part?.name ?? "" && $0.target == target
         }
     }
 
-    private func imageVolumeSource(at target: String, _ changes: ImageChanges) throws(LaunchFailure)
+    private func resolveImageDeclaredVolume(at target: String, changes: ImageWritableLayer)
+        throws(LaunchFailure)
         -> MountedVolume.Source
     {
-        guard let mount = runnerMountOverride(at: target), mount.source == .image else {
-            return .kept(changes.volumePath(at: target))
+        guard let mount = replacementMountFromRunner(at: target), mount.source == .image else {
+            return .kept(changes.volumeDirectory(forMountTarget: target))
         }
         // Put a symlink to the named volume at the image volume's default location. A later version of the workload then finds
         // the data even if that version uses the default location.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
-                changes.volumePath(at: target))
+                changes.volumeDirectory(forMountTarget: target))
         }
         return try namedVolumeSource(mount.volume)
     }
 
     /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
     /// other hosts.
-    private func projectDirectorySource(_ files: ArchivedProjectDirectory) throws(LaunchFailure)
+    private func resolveProjectDirectoryMount(_ files: ArchivedProjectDirectory) throws(LaunchFailure)
         -> MountedVolume.Source
     {
         guard files.path.isEmpty else { return .host(try resolveOrCreateHostPath(files.path)) }
-        guard Directories.exists(paths.unpackedProjectDirectory(files.digest)) else {
+        guard MeshDirectorySetup.exists(paths.unpackedProjectDirectory(files.digest)) else {
             throw LaunchFailure(
                 "the files of ./\(files.relativePath) have not been transferred to this host",
                 fix: "see mesh hosts, or run mesh apply again")
@@ -329,13 +340,13 @@ struct ImagePreparation {
             return .host(try resolveSubpath(of: mount, below: outer, describedAs: outer))
         }
         let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
-        guard Directories.exists(directory) else {
+        guard MeshDirectorySetup.exists(directory) else {
             throw LaunchFailure(
                 "the data of \(mount.displayName) is missing from \(directory)", fix: "see mesh volume list")
         }
         let path: String = try resolveSubpath(
             of: mount, below: directory, describedAs: "the volume \(mount.volume)")
-        return Directories.isLink(directory) ? .host(path) : .kept(path)
+        return MeshDirectorySetup.isSymbolicLink(directory) ? .host(path) : .kept(path)
     }
 
     private func resolveSubpath(of mount: Mount, below directory: String, describedAs name: String)
@@ -358,7 +369,7 @@ struct ImagePreparation {
 
     /// Returns the real path of a host file or directory. Except in a dry run, a missing directory is created, as Docker does.
     private func resolveOrCreateHostPath(_ path: String) throws(LaunchFailure) -> String {
-        if !Directories.exists(path), !isDry {
+        if !MeshDirectorySetup.exists(path), !isDry {
             var parent = path.hasPrefix("/") ? "" : "."
             for part in path.split(separator: "/") {
                 parent += "/" + part
@@ -382,7 +393,7 @@ extension WorkloadConfiguration {
     /// Returns the key that decides whether scratch directories are reused, or nil if the workload has none. The key is the
     /// instance ID if any directory is per-launch. Otherwise the key is a hash of the programs and their settings, which
     /// identifies one version of a Kubernetes Pod.
-    func scratchVersion(of instance: InstanceID) -> String? {
+    func scratchDirectoryVersionKey(for instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }
         if kinds.contains(.ofLaunch) { return instance.bytes.hex }

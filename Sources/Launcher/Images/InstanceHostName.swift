@@ -8,16 +8,17 @@ enum InstanceHostName {
 
     /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. The first instance is
     /// plain `web` if it uses the workload's address. A hostname set in the config applies to all instances.
-    static func hostName(_ configuration: WorkloadConfiguration) -> String {
+    static func hostNameForInstance(configuredBy configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
         // A multi-container Pod explicitly sets the hostname to the workload's name. Treat that case as if no hostname were set.
         guard given.isEmpty || given == name && !configuration.programs.isEmpty else { return given }
-        let number = Directories.environmentVariable(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
+        let number =
+            MeshDirectorySetup.environmentVariable(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : InstanceAddressAndDNSInfo.fromEnvironment?.tag.label ?? Directories.environmentVariable(
+            : InstanceAddressAndDNSInfo.fromEnvironment?.tag.label ?? MeshDirectorySetup.environmentVariable(
                 MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }

@@ -31,13 +31,13 @@ enum VolumeSeeding {
         // The temporary directory is renamed to this path while its files are moved into a blank (unpopulated) volume. Other
         // launches can then find the directory and wait for the move to end.
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
-        if Directories.exists(directory), place < 0 || !isMarkedUnpopulated(directory) {
-            return waitForUnlock(of: moving)
+        if MeshDirectorySetup.exists(directory), place < 0 || !isMarkedUnpopulated(directory) {
+            return waitUntilUnlocked(stagingDirectory: moving)
         }
         removeAbandonedStaging(in: parent)
-        let (draft, lock) = try createStagingDirectory(in: parent, for: directory)
+        let (draft, lock) = try createLockedStagingDirectory(in: parent, for: directory)
         defer { close(lock) }
-        if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
+        if place >= 0, let path = LayeredImageFileLookup.path(of: place) { try copy(path, to: draft) }
         if isEmptyWithDefaultOwnerAndMode(draft) {
             let now = timespec(tv_sec: time(nil), tv_nsec: blankMark)
             futimens(lock, [now, now])
@@ -53,7 +53,7 @@ enum VolumeSeeding {
             throw LaunchFailure("cannot create the volume \(directory): \(errorText(code))", fix: "")
         }
         guard !isEmptyWithDefaultOwnerAndMode(draft), mesh_rename_new(draft, moving) == 0 else {
-            return waitForUnlock(of: moving)
+            return waitUntilUnlocked(stagingDirectory: moving)
         }
         defer { _ = try? removeTree(moving) }
         if isMarkedUnpopulated(directory) { try moveContents(of: moving, into: directory) }
@@ -61,7 +61,7 @@ enum VolumeSeeding {
 
     // MARK: Blank volumes
 
-    private static func waitForUnlock(of draft: String) {
+    private static func waitUntilUnlocked(stagingDirectory draft: String) {
         let lock = open(draft, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         guard lock >= 0 else { return }
         flock(lock, LOCK_EX)
@@ -100,7 +100,7 @@ enum VolumeSeeding {
     // MARK: New volumes
 
     /// Creates a world-writable directory if it doesn't exist. Several programs may call this concurrently.
-    static func createWorldWritable(_ directory: String) throws(LaunchFailure) {
+    static func createWorldWritableDirectory(_ directory: String) throws(LaunchFailure) {
         let former = umask(0)
         defer { umask(former) }
         let parent = String(directory[..<(directory.lastIndex(of: "/") ?? directory.startIndex)])
@@ -111,7 +111,7 @@ enum VolumeSeeding {
         }
     }
 
-    private static func createStagingDirectory(
+    private static func createLockedStagingDirectory(
         in parent: String, for directory: String
     ) throws(LaunchFailure) -> (path: String, lock: Int32) {
         while true {
@@ -124,7 +124,7 @@ enum VolumeSeeding {
             if lock < 0, errno == ENOENT { continue }
             try checked(lock, "cannot create the volume \(directory)")
             flock(lock, LOCK_EX)
-            if Directories.exists(draft) { return (draft, lock) }
+            if MeshDirectorySetup.exists(draft) { return (draft, lock) }
             close(lock)
         }
     }
@@ -141,13 +141,13 @@ enum VolumeSeeding {
     private static func copy(_ source: String, to directory: String) throws(LaunchFailure) {
         guard
             case .found(let program) = ExecutableLocator.search(
-                SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
+                OSString("cp"), path: Array("/usr/bin:/bin".utf8))
         else {
             throw LaunchFailure("cannot populate a volume without cp", fix: "install coreutils")
         }
         var output: [UInt8] = []
         let words = [program.description, "-a", "--reflink=auto", "--", source + "/.", directory]
-        let status = WaitStatus(raw: try Spawn.run(words, output: &output))
+        let status = WaitStatus(raw: try ProgramSpawner.run(words, output: &output))
         guard status == .exited(code: 0) else {
             _ = try? removeTree(directory)
             throw LaunchFailure(

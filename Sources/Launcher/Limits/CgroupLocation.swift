@@ -47,7 +47,7 @@ struct CgroupLocationResolver {
     func location(for controller: CgroupController) -> CgroupLocation {
         if let own = layout.older[controller.rawValue] {
             return userID == 0
-                ? CgroupLocationResolver.locationIfWritable(own) { .below(own) }
+                ? CgroupLocationResolver.locationRequiringWriteAccess(to: own) { .below(own) }
                 : .nowhere(
                     why: "only root can set limits with cgroup v1",
                     fix: "boot with systemd.unified_cgroup_hierarchy=1, or run mesh as root")
@@ -56,7 +56,7 @@ struct CgroupLocationResolver {
             return .nowhere(why: "no control groups are mounted", fix: "mount them at /sys/fs/cgroup")
         }
         let target = cgroupV2Location(in: unified)
-        guard let directory = delegatingCgroupPath(target, unified) else { return target }
+        guard let directory = controllerSourceCgroupPath(for: target, v2Paths: unified) else { return target }
         if CgroupLocationResolver.isAvailable(controller, in: directory) { return target }
         guard userID != 0, CgroupLocationResolver.isAvailable(controller, in: unified.top) else {
             return .nowhere(
@@ -87,24 +87,27 @@ struct CgroupLocationResolver {
                 fix: "run loginctl enable-linger")
         }
         // Only the real root cgroup lacks `cgroup.type`, and only it may contain processes alongside child cgroups with limits.
-        guard !Directories.exists(unified.top + "/cgroup.type") else {
+        guard !MeshDirectorySetup.exists(unified.top + "/cgroup.type") else {
             return .nowhere(
                 why: "cannot create a child cgroup in this container",
                 fix: "set limits on the container instead")
         }
-        return CgroupLocationResolver.locationIfWritable(unified.top) { .top(unified.top) }
+        return CgroupLocationResolver.locationRequiringWriteAccess(to: unified.top) { .top(unified.top) }
     }
 
     /// The path of systemd's private socket: the system manager's for root, otherwise the user manager's. Nil if it doesn't exist.
     private var systemdSocket: String? {
         let session = "/run/user/\(userID)"
         let directories =
-            userID == 0 ? ["/run"] : [session, Directories.environmentVariable("XDG_RUNTIME_DIR") ?? session]
-        return directories.map { $0 + "/systemd/private" }.first(where: Directories.exists)
+            userID == 0
+            ? ["/run"] : [session, MeshDirectorySetup.environmentVariable("XDG_RUNTIME_DIR") ?? session]
+        return directories.map { $0 + "/systemd/private" }.first(where: MeshDirectorySetup.exists)
     }
 
     /// Returns the cgroup whose `cgroup.controllers` determines which controllers are available to `target`.
-    private func delegatingCgroupPath(_ target: CgroupLocation, _ unified: (top: String, own: String))
+    private func controllerSourceCgroupPath(
+        for target: CgroupLocation, v2Paths unified: (top: String, own: String)
+    )
         -> String?
     {
         switch target {
@@ -117,7 +120,9 @@ struct CgroupLocationResolver {
         }
     }
 
-    private static func locationIfWritable(_ directory: String, _ target: () -> CgroupLocation)
+    private static func locationRequiringWriteAccess(
+        to directory: String, makeLocation target: () -> CgroupLocation
+    )
         -> CgroupLocation
     {
         guard access(directory, W_OK) != 0 else { return target() }

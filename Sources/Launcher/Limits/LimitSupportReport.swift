@@ -6,7 +6,7 @@ import Glibc
 enum LimitSupportReport {
     static let subcommand = "--limits"
 
-    static func run() -> Never {
+    static func printReportAndExit() -> Never {
         let places = CgroupLocationResolver()
         var text = ""
         for controller in CgroupController.allCases {

@@ -22,7 +22,7 @@ final class WorkloadCgroups {
 
     /// Creates the cgroups, or returns nil if no limit is configured. A limit that can't be set is reported, but the workload
     /// still runs.
-    static func make(_ configuration: WorkloadConfiguration) -> WorkloadCgroups? {
+    static func createIfLimitsConfigured(for configuration: WorkloadConfiguration) -> WorkloadCgroups? {
         guard configuration.limits.isSet else { return nil }
         let group = WorkloadCgroups(configuration.limits)
         let name = "mesh-\(getpid())-\(MonotonicTime.current().nanoseconds % 1_000_000_007)"
@@ -37,7 +37,9 @@ final class WorkloadCgroups {
         // Determine all targets first, because applying a limit may move this process to a child cgroup, which would change later
         // results.
         for (controller, target) in controllers.map({ ($0, targets.location(for: $0)) }) {
-            do throws(LaunchFailure) { try group.applyLimit(controller, at: target, name) } catch {
+            do throws(LaunchFailure) {
+                try group.createCgroupAndSetLimit(for: controller, at: target, cgroupName: name)
+            } catch {
                 StandardStreams.printError("\(controller) limit not applied: \(error)")
             }
         }
@@ -48,8 +50,8 @@ final class WorkloadCgroups {
 
     // MARK: Creating cgroups
 
-    private func applyLimit(
-        _ controller: CgroupController, at target: CgroupLocation, _ name: String
+    private func createCgroupAndSetLimit(
+        for controller: CgroupController, at target: CgroupLocation, cgroupName name: String
     ) throws(LaunchFailure) {
         var directory = ""
         switch target {

@@ -13,7 +13,7 @@ import Primitives
 import SystemIO
 
 final class HostChangeMonitor {
-    private struct ThrottledWatch {
+    private struct ThrottledDirectoryWatch {
         var notice: DirectoryChangeNotifier
         var pause: MonotonicTime.Duration
         var quietUntil = MonotonicTime(nanoseconds: 0)
@@ -22,16 +22,16 @@ final class HostChangeMonitor {
 
     /// Descriptors that report POLLPRI after a change of the workload's mounts.
     let mountTables: [Int32]
-    let gate: RunOpenInterceptor
+    let gate: RunDirectoryOpenInterceptor
 
-    private let trees: [MaskedTree]
+    private let trees: [MaskedMountTree]
     /// The mount namespace in which the host's files are visible without masks.
     private let outer: Int32
-    private var masks: MaskPlan
+    private var masks: PathMaskPlan
     private var names: ResolverFileWriter?
-    private var prompt = ThrottledWatch(
+    private var prompt = ThrottledDirectoryWatch(
         notice: DirectoryChangeNotifier(signal: SIGIO), pause: .milliseconds(1))
-    private var lazy = ThrottledWatch(
+    private var lazy = ThrottledDirectoryWatch(
         notice: DirectoryChangeNotifier(signal: SIGURG), pause: HostChangeMonitor.lazyPause.shortest)
     private var lastFailure: LaunchFailure?
 
@@ -40,7 +40,7 @@ final class HostChangeMonitor {
     )
 
     /// Opens the mount table of each tree, and leaves the calling process in the `outer` mount namespace.
-    init(_ trees: [MaskedTree], outer: Int32, gate: RunOpenInterceptor, _ plan: LaunchPlan)
+    init(_ trees: [MaskedMountTree], outer: Int32, gate: RunDirectoryOpenInterceptor, _ plan: LaunchPlan)
         throws(LaunchFailure)
     {
         var tables: [Int32] = []
@@ -57,7 +57,7 @@ final class HostChangeMonitor {
         names = plan.image == nil ? ResolverFileWriter(plan) : nil
     }
 
-    /// The time at which `processPendingWork` should next be called, or nil if no update is scheduled.
+    /// The time at which `updateMountsAndAnswerOpens` should next be called, or nil if no update is scheduled.
     var dueAt: MonotonicTime? {
         let watches: [MonotonicTime] = [prompt, lazy].filter(\.isDue).map(\.quietUntil)
         return (watches + trees.flatMap(\.views).compactMap(\.dueAt)).min()
@@ -80,22 +80,24 @@ final class HostChangeMonitor {
         return true
     }
 
-    func requestUpdate() { prompt.isDue = true }
+    func requestMountTreeUpdate() { prompt.isDue = true }
 
     /// Whether a program may have acquired a lock in /run while another process also held it.
     var hasLockConflict: Bool { trees.flatMap(\.views).contains(where: \.notices.hasLockConflict) }
 
-    func processPendingWork() {
-        updateIfDue()
+    func updateMountsAndAnswerOpens() {
+        updateMountTreesIfDue()
         gate.allowOrDenyPendingOpens { file, name in
-            trees.flatMap(\.views).allSatisfy { $0.allowsOpen(file, named: name, hiding: masks.places) }
+            trees.flatMap(\.views).allSatisfy {
+                $0.authorizeOpenAndExportFile(file, named: name, hiding: masks.places)
+            }
         }
     }
 
-    private func updateIfDue() {
+    private func updateMountTreesIfDue() {
         let now = MonotonicTime.current()
         guard let dueAt, dueAt <= now else { return }
-        if prompt.isDue, prompt.quietUntil <= now { rearmFastWatches() }
+        if prompt.isDue, prompt.quietUntil <= now { rearmRunAndResolverWatches() }
         if lazy.isDue, lazy.quietUntil <= now {
             lazy.notice.stopWatchingAll()
             for path in masks.watchedDirectories {
@@ -104,7 +106,7 @@ final class HostChangeMonitor {
             // If the kernel doesn't support directory notifications, poll every second.
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
-        if refreshMasksAndResolverFiles() {
+        if updateHiddenPathsAndResolverFiles() {
             // Shorten the pause before the next update again, because more changes tend to follow, as when a directory is deleted
             // and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
@@ -116,13 +118,13 @@ final class HostChangeMonitor {
     }
 
     /// Propagates to the host the last changes that the program made in /run. Called after the program has exited.
-    func flushRunDirectoryChanges() {
+    func propagateRunChangesToHost() {
         for view in trees.flatMap(\.views) where view.backingPath != nil {
             try? view.synchronize(hiding: masks.places)
         }
     }
 
-    private func rearmFastWatches() {
+    private func rearmRunAndResolverWatches() {
         prompt.isDue = false
         prompt.notice.stopWatchingAll()
         let views: [RunDirectoryView] = trees.flatMap(\.views)
@@ -135,9 +137,9 @@ final class HostChangeMonitor {
     }
 
     /// Updates all masks and name resolution files, and returns whether a masked path has appeared or disappeared.
-    private func refreshMasksAndResolverFiles() -> Bool {
+    private func updateHiddenPathsAndResolverFiles() -> Bool {
         let former: [String] = masks.directories + masks.files
-        masks = masks.refreshed()
+        masks = masks.withMasksRecomputed()
         for tree in trees {
             var failure: LaunchFailure?
             do { try tree.prepareMounts(masks) } catch { failure = error }
@@ -157,7 +159,7 @@ final class HostChangeMonitor {
         }
         let inodes = Set(trees.flatMap(\.views).flatMap(\.inodes))
         gate.writes = gate.writes.filter { inodes.contains($0.key) }
-        names?.update()
+        names?.rewriteIfHostFilesChanged()
         return masks.directories + masks.files != former
     }
 }

@@ -1,17 +1,17 @@
-// Builds a `MaskPlan` from the current state of this host's file system.
+// Builds a `PathMaskPlan` from the current state of this host's file system.
 
 import Glibc
 import Identity
 import SystemIO
 import Workloads
 
-extension MaskPlan {
+extension PathMaskPlan {
     static func forCurrentHost(
         _ configuration: WorkloadConfiguration, configurationFile: String?, paths: MeshPaths,
         account: UnixAccount
-    ) throws(LaunchFailure) -> MaskPlan {
-        let session: String? = Directories.environmentVariable("XDG_RUNTIME_DIR")
-        var plan = try MaskPlan(
+    ) throws(LaunchFailure) -> PathMaskPlan {
+        let session: String? = MeshDirectorySetup.environmentVariable("XDG_RUNTIME_DIR")
+        var plan = try PathMaskPlan(
             candidates: pathsToMask(
                 meshDirectories: [paths.runtime, paths.state, paths.config, paths.cache] + joinTokenPaths(),
                 sessionDirectory: session, tmuxDirectories: tmuxDirectories(account)),
@@ -31,9 +31,9 @@ extension MaskPlan {
             configuration.workload.name.hasPrefix("images-"),
             let (path, _) = realPathAndKind(paths.imageBlobsDirectory + "/sha256")
         {
-            plan.binds.append(Bind(path, at: path, isReadOnly: true))
+            plan.binds.append(BindMount(path, at: path, isReadOnly: true))
         }
-        plan.addSSHAndGPGAgents(configuration, account: account)
+        plan.addSSHAndGPGAgentSockets(configuration, account: account)
         return plan
     }
 
@@ -42,16 +42,17 @@ extension MaskPlan {
     private static func joinTokenPaths() -> [String] {
         guard let file = GuestCertificateRenewer.tokenFileFromEnvironment else { return [] }
         let parent: String = Directory.parent(of: file)
-        return [Directories.isLink(parent + "/..data") ? parent : file]
+        return [MeshDirectorySetup.isSymbolicLink(parent + "/..data") ? parent : file]
     }
 
     /// Returns a copy of this plan whose masks are recomputed from the host's current files.
-    func refreshed() -> MaskPlan {
+    func withMasksRecomputed() -> PathMaskPlan {
         guard
-            let current = try? MaskPlan(
-                candidates: candidates, configurationFile: nil, sockets: [], look: MaskPlan.realPathAndKind)
+            let current = try? PathMaskPlan(
+                candidates: candidates, configurationFile: nil, sockets: [],
+                look: PathMaskPlan.realPathAndKind)
         else { return self }
-        var plan: MaskPlan = self
+        var plan: PathMaskPlan = self
         (plan.directories, plan.files) = (current.directories, current.files)
         plan.places.formUnion(current.directories + current.files)
         return plan
@@ -63,12 +64,12 @@ extension MaskPlan {
     /// Returns the target of systemd's /dev/log, if it exists. The socket stays reachable because syslog(3) would otherwise fail
     /// silently.
     private static func syslogSockets() -> [String] {
-        ["/run/systemd/journal/dev-log"].filter(Directories.exists)
+        ["/run/systemd/journal/dev-log"].filter(MeshDirectorySetup.exists)
     }
 
     /// Returns the tmux socket directories that `account` can enter: its own, or every user's for root.
     private static func tmuxDirectories(_ account: UnixAccount) -> [String] {
-        let parent = Directories.environmentVariable("TMUX_TMPDIR") ?? "/tmp"
+        let parent = MeshDirectorySetup.environmentVariable("TMUX_TMPDIR") ?? "/tmp"
         let others: [String] =
             account.userID == 0
             ? FileBytes.entryNames(inDirectory: parent).filter { $0.hasPrefix("tmux-") } : []
@@ -89,7 +90,7 @@ extension MaskPlan {
         return (parent == "/" ? "" : parent) + "/" + name
     }
 
-    static func realPathAndKind(_ path: String) -> (path: String, kind: PathKind)? {
+    static func realPathAndKind(_ path: String) -> (path: String, kind: PathFileType)? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }
         var status = stat()

@@ -7,7 +7,7 @@
 //
 //   The outer mount namespace belongs to init. That namespace receives the host's mounts and has a fresh /proc and /sys, but no
 //   masks (mounts that hide paths). From there, init clones the mounts that the workload should see. The workload's tree has the
-//   masks (`MaskedTree`). The tree's mounts are shared, so anything that init attaches later propagates to the copies in B. In B,
+//   masks (`MaskedMountTree`). The tree's mounts are shared, so anything that init attaches later propagates to the copies in B. In B,
 //   all earlier mounts are locked. Nothing propagates back to the host.
 
 import CLinuxShims
@@ -31,7 +31,8 @@ enum MountSetup {
     /// Moves this process into a new copy of its mount namespace.
     static func unshareMountNamespace() throws(LaunchFailure) {
         try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot create a mount namespace") {
-            $0 == ENOSPC ? "raise the sysctl user.max_mnt_namespaces" : containerAdvice($0)
+            $0 == ENOSPC
+                ? "raise the sysctl user.max_mnt_namespaces" : adviceIfDeniedByContainer(errorCode: $0)
         }
     }
 
@@ -40,7 +41,7 @@ enum MountSetup {
     }
 
     private static func setPropagation(_ kind: UInt) throws(LaunchFailure) {
-        try checkMount(mount(nil, "/", nil, MountFlag.recursive | kind, nil), "/")
+        try requireMountSucceeded(mount(nil, "/", nil, MountFlag.recursive | kind, nil), at: "/")
     }
 
     // MARK: /proc and /sys
@@ -54,9 +55,9 @@ enum MountSetup {
             HostPlatform.current.adviceForProcMount
         }
         whileWritable()
-        for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {
+        for part in MountSetup.readOnlyParts where MeshDirectorySetup.exists("/proc/" + part) {
             let path = "/proc/" + part
-            try MountSetup.checkMount(mount(path, path, nil, MountFlag.bind, nil), path)
+            try MountSetup.requireMountSucceeded(mount(path, path, nil, MountFlag.bind, nil), at: path)
             try MountSetup.makeReadOnly(path)
         }
     }
@@ -88,7 +89,7 @@ enum MountSetup {
     static func createDetachedTmpfs(mode: mode_t, for path: String) throws(LaunchFailure) -> Int32 {
         try checked(mesh_new_memory(String(mode & 0o7777, radix: 8)), "cannot create a tmpfs to mask \(path)")
         {
-            $0 == ENOSYS ? "use Linux 5.9 or later" : containerAdvice($0)
+            $0 == ENOSYS ? "use Linux 5.9 or later" : adviceIfDeniedByContainer(errorCode: $0)
         }
     }
 
@@ -102,12 +103,14 @@ enum MountSetup {
     }
 
     /// Attaches a detached tree on the file or directory that a descriptor refers to.
-    static func attach(_ tree: Int32, on place: Int32, called path: String, isReadOnly: Bool)
+    static func attachDetachedMount(
+        _ tree: Int32, onto place: Int32, pathForErrors path: String, isReadOnly: Bool
+    )
         throws(LaunchFailure)
     {
         // Before Linux 5.12, a mount can be made read-only only after it is attached.
         let needsRemount: Bool = isReadOnly && mesh_make_read_only(tree, 1) < 0
-        try checkMount(mesh_attach_tree(tree, place), path)
+        try requireMountSucceeded(mesh_attach_tree(tree, place), at: path)
         if needsRemount { try makeReadOnly("/proc/self/fd/\(tree)") }
     }
 
@@ -116,7 +119,7 @@ enum MountSetup {
 
     /// Follows `path` through symlinks, creates an empty file at the target if it is missing, and returns the target for use as a
     /// mount point.
-    static func fileMountPoint(for path: String) throws(LaunchFailure) -> String {
+    static func resolveOrCreateFileMountPoint(for path: String) throws(LaunchFailure) -> String {
         var path = path
         for _ in 0..<16 {
             var target = [UInt8](repeating: 0, count: Int(PATH_MAX))
@@ -125,7 +128,7 @@ enum MountSetup {
             let link = String(decoding: target[..<count], as: UTF8.self)
             path = link.hasPrefix("/") ? link : path[..<path.lastIndex(of: "/")!] + "/" + link
         }
-        guard !Directories.exists(path) else { return path }
+        guard !MeshDirectorySetup.exists(path) else { return path }
         var parent = ""
         for part in path.split(separator: "/").dropLast() {
             parent += "/" + part
@@ -162,12 +165,14 @@ enum MountSetup {
     private static func makeReadOnly(_ path: String) throws(LaunchFailure) {
         var status = statvfs()
         var flags = MountFlag.bind | MountFlag.remount | MountFlag.readOnly
-        if statvfs(path, &status) == 0 { flags |= MountFlag.remountFlags(of: UInt(status.f_flag)) }
-        try checkMount(mount(nil, path, nil, flags, nil), path)
+        if statvfs(path, &status) == 0 {
+            flags |= MountFlag.remountFlags(fromStatvfsFlags: UInt(status.f_flag))
+        }
+        try requireMountSucceeded(mount(nil, path, nil, flags, nil), at: path)
     }
 
-    private static func checkMount(_ result: Int32, _ path: String) throws(LaunchFailure) {
-        try checked(result, "cannot mount over \(path)", fix: containerAdvice)
+    private static func requireMountSucceeded(_ result: Int32, at path: String) throws(LaunchFailure) {
+        try checked(result, "cannot mount over \(path)", fix: adviceIfDeniedByContainer)
     }
 }
 
@@ -185,7 +190,7 @@ enum MountFlag {
     static let shared: UInt = 1 << 20
 
     /// Converts statvfs(3) flags to the mount flags that a remount must repeat. The first four flags use the same bits in both.
-    static func remountFlags(of status: UInt) -> UInt {
+    static func remountFlags(fromStatvfsFlags status: UInt) -> UInt {
         let (noAccessTimes, noDirectoryAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
         return status
             & (readOnly | noSetUserID | noDevices | noExecution | noAccessTimes | noDirectoryAccessTimes)

@@ -9,26 +9,26 @@ struct ResolverFileWriter {
     private static let sources: [String] = ["/etc/resolv.conf", "/etc/hosts"]
 
     @Boxed private var plan: LaunchPlan
-    private var stamps: [FileStamp?] = ResolverFileWriter.hostFileStamps()
+    private var stamps: [FileChangeMetadata?] = ResolverFileWriter.hostResolverFileStamps()
 
     init(_ plan: LaunchPlan) { self.plan = plan }
 
     /// The directories to watch for changes to the host's resolv.conf and hosts, including those of their symlink targets.
     var directories: Set<String> {
         Set(
-            (ResolverFileWriter.sources + ResolverFileWriter.sources.map(MaskPlan.resolvingSymlinks)).map(
+            (ResolverFileWriter.sources + ResolverFileWriter.sources.map(PathMaskPlan.resolvingSymlinks)).map(
                 Directory.parent(of:)))
     }
 
-    func write() throws(LaunchFailure) {
+    func writeFiles() throws(LaunchFailure) {
         for (path, content) in generatedFiles() {
             try checked(FileBytes.overwrite(path, with: content, mode: 0o644))
         }
     }
 
     /// Rewrites the files if the host's have changed. They are written in place, because they are bind-mounted.
-    mutating func update() {
-        let current: [FileStamp?] = ResolverFileWriter.hostFileStamps()
+    mutating func rewriteIfHostFilesChanged() {
+        let current: [FileChangeMetadata?] = ResolverFileWriter.hostResolverFileStamps()
         guard current != stamps else { return }
         stamps = current
         for (path, content) in generatedFiles() {
@@ -43,10 +43,10 @@ struct ResolverFileWriter {
     }
 
     private func generatedFiles() -> [(path: String, content: [UInt8])] {
-        let resolver: String = ResolverFiles.resolvConf(
-            host: FileBytes.read("/etc/resolv.conf") ?? [], range: plan.ownAddress.ranges.own)
-        let hosts: String = ResolverFiles.hostsFile(
-            plan.configuration.workload, address: plan.ownAddress.v4,
+        let resolver: String = ResolverFiles.makeResolvConf(
+            hostResolvConf: FileBytes.read("/etc/resolv.conf") ?? [], range: plan.ownAddress.ranges.own)
+        let hosts: String = ResolverFiles.makeEtcHosts(
+            for: plan.configuration.workload, address: plan.ownAddress.v4,
             hostName: plan.image?.hostName ?? ResolverFileWriter.hostName(),
             systemHostsFile: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
             hasState: plan.configuration.hasState, aliases: plan.configuration.names,
@@ -57,16 +57,16 @@ struct ResolverFileWriter {
         ]
     }
 
-    private static func hostFileStamps() -> [FileStamp?] {
+    private static func hostResolverFileStamps() -> [FileChangeMetadata?] {
         sources.map { path in
             var status = stat()
-            return stat(path, &status) == 0 ? FileStamp(status) : nil
+            return stat(path, &status) == 0 ? FileChangeMetadata(status) : nil
         }
     }
 
     private static func hostName() -> String {
         var name = [CChar](repeating: 0, count: 256)
         guard gethostname(&name, name.count - 1) == 0 else { return "" }
-        return SystemText(name).description
+        return OSString(name).description
     }
 }

@@ -10,13 +10,15 @@ package enum ResolverFiles {
     /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers apply the
     /// timeout to all attempts together, and resolving a callee may take most of that time. A short name may be a workload's
     /// name, so it is queried unchanged before the search list is applied.
-    package static func resolvConf(host file: [UInt8], range: VirtualAddressRange = .original) -> String {
+    package static func makeResolvConf(hostResolvConf file: [UInt8], range: VirtualAddressRange = .original)
+        -> String
+    {
         let kept = splitIntoWordsByLine(file).filter {
             ["search", "domain", "options", "sortlist"].contains($0[0])
         }
         return
             (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
-            + [WorkloadResolvConf.options, timeoutOptions(host: file)])
+            + [WorkloadResolvConf.options, timeoutOptionsLine(hostResolvConf: file)])
             .map { $0 + "\n" }.joined()
     }
 
@@ -24,13 +26,13 @@ package enum ResolverFiles {
     ///
     /// The line has two `timeout` values. musl reads the first, as the total for all attempts. glibc and Go read the last, as the
     /// timeout for each of the five attempts.
-    private static func timeoutOptions(host file: [UInt8]) -> String {
+    private static func timeoutOptionsLine(hostResolvConf file: [UInt8]) -> String {
         let options: [String] = splitIntoWordsByLine(file).filter { $0[0] == "options" }.flatMap { $0 }
-        func optionValue(_ prefix: String) -> Int? {
+        func lastIntegerOption(_ prefix: String) -> Int? {
             options.last { $0.hasPrefix(prefix) }.flatMap { Int($0.dropFirst(prefix.count)) }
         }
-        let timeout: Int = min(max(optionValue("timeout:") ?? 5, 1), 30)
-        let attempts: Int = min(max(optionValue("attempts:") ?? 2, 1), 5)
+        let timeout: Int = min(max(lastIntegerOption("timeout:") ?? 5, 1), 30)
+        let attempts: Int = min(max(lastIntegerOption("attempts:") ?? 2, 1), 5)
         let earlierServers: Int = min(max(WorkloadResolvConf.nameServers(in: file).count, 1), 3) - 1
         let whole: Int = max(timeout, timeout * earlierServers + 2)
         return "options timeout:\(whole) timeout:\(max(2, (max(whole, timeout * attempts) + 4) / 5))"
@@ -46,8 +48,8 @@ package enum ResolverFiles {
     ///   - hasState: whether to list `state.mesh`, so that it resolves without a DNS query.
     ///   - known: additional names. Those that map to an address are listed.
     ///   - callsOwnInstances: whether the sidecar resolves the workload's own name, which is then omitted.
-    package static func hostsFile(
-        _ workload: WorkloadName, address own: UInt32, hostName host: String, systemHostsFile file: [UInt8],
+    package static func makeEtcHosts(
+        for workload: WorkloadName, address own: UInt32, hostName host: String, systemHostsFile file: [UInt8],
         hasState: Bool,
         aliases known: [NameAlias] = [], callsOwnInstances: Bool = false
     ) -> String {
@@ -63,7 +65,7 @@ package enum ResolverFiles {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }
         }
         let entries = splitIntoWordsByLine(file)
-        let ofHost = hostNameAliases(of: host, entries)
+        let ofHost = hostNameAliases(of: host, inHostsEntries: entries)
         if !ofHost.isEmpty { written.append("\(address) \(ofHost.joined(separator: " "))") }
         let taken = Set(ofHost.map { $0.lowercased() } + localNames)
         for entry in entries where entry[0].hasPrefix("127.") || entry[0] == "::1" {
@@ -79,7 +81,7 @@ package enum ResolverFiles {
     private static let localNames = ["localhost", "ip6-localhost", "ip6-loopback"]
 
     /// Returns the names of `host` in the hosts file, with the canonical name (as printed by `hostname -f`) first.
-    private static func hostNameAliases(of host: String, _ entries: [[String]]) -> [String] {
+    private static func hostNameAliases(of host: String, inHostsEntries entries: [[String]]) -> [String] {
         guard !host.isEmpty, !localNames.contains(host.lowercased()) else { return [] }
         let wanted = host.lowercased()
         let entry = entries.first { $0.dropFirst().contains { $0.lowercased() == wanted } } ?? []

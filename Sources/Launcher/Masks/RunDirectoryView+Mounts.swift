@@ -9,35 +9,37 @@ extension RunDirectoryView {
     /// Attaches the pending mounts.
     ///
     /// - Parameter place: opens the directory that the view is mounted on.
-    func attachPendingMounts(on place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure) {
-        let trees: [(name: SystemText, tree: Int32)] = pending
+    func attachPendingMounts(openingMountPoint place: () throws(LaunchFailure) -> Int32) throws(LaunchFailure)
+    {
+        let trees: [(name: OSString, tree: Int32)] = pending
         pending = []
         defer { for (_, tree) in trees { close(tree) } }
-        if !isAttached { try attachBaseTmpfs(on: try place()) }
+        if !isAttached { try attachBaseTmpfs(onMountPoint: try place()) }
         if let view = pendingView.take() {
             if mounted != base {
                 MountSetup.unmountLazily(mounted)
                 close(mounted)
             }
             mounted = view
-            try MountSetup.attach(view, on: base, called: path, isReadOnly: false)
+            try MountSetup.attachDetachedMount(view, onto: base, pathForErrors: path, isReadOnly: false)
         }
         for (name, tree) in trees {
             let place: Int32 = mesh_open_beneath(mounted, name.cString)
             guard place >= 0 else { continue }
             // Errors are ignored, because the host may have deleted the entry in the meantime.
-            try? MountSetup.attach(tree, on: place, called: path, isReadOnly: access == .readOnly)
+            try? MountSetup.attachDetachedMount(
+                tree, onto: place, pathForErrors: path, isReadOnly: access == .readOnly)
             close(place)
         }
     }
 
-    private func attachBaseTmpfs(on place: Int32) throws(LaunchFailure) {
+    private func attachBaseTmpfs(onMountPoint place: Int32) throws(LaunchFailure) {
         defer { close(place) }
-        try MountSetup.attach(base, on: place, called: path, isReadOnly: false)
+        try MountSetup.attachDetachedMount(base, onto: place, pathForErrors: path, isReadOnly: false)
         (mounted, isAttached) = (base, true)
         guard access == .readOnly else { return }
         // Stack a read-only mount on top. The workload's init process continues to write through the writable mount beneath.
         mounted = try checked(mesh_open_entry_tree(base, "."), "cannot bind-mount \(path)")
-        try MountSetup.attach(mounted, on: base, called: path, isReadOnly: true)
+        try MountSetup.attachDetachedMount(mounted, onto: base, pathForErrors: path, isReadOnly: true)
     }
 }

@@ -11,23 +11,25 @@ struct SQLiteCompanionFile {
     /// True for a rollback journal; false for the `-wal` and `-shm` files of a write-ahead log.
     let isJournal: Bool
 
-    private let database: SystemText
+    private let database: OSString
 
     /// How often to recheck a journal that hasn't been propagated yet. Polling is needed because a crash of its writer produces
     /// no event.
     static let recheckInterval: MonotonicTime.Duration = .milliseconds(50)
 
-    init?(_ name: SystemText) {
+    init?(_ name: OSString) {
         guard let text = name.text,
             let suffix = ["-journal", "-wal", "-shm"].first(where: { text.hasSuffix($0) })
         else { return nil }
         isJournal = suffix == "-journal"
-        database = SystemText(String(text.dropLast(suffix.count)))
+        database = OSString(String(text.dropLast(suffix.count)))
     }
 
-    func hasDatabase(in host: Int32) -> Bool { RunFileStatus(database.cString, in: host)?.isRegular == true }
+    func databaseFileExists(inDirectory host: Int32) -> Bool {
+        RunDirectoryEntryStatus(database.cString, in: host)?.isRegular == true
+    }
 
     func isDatabaseLocked(in host: Int32) -> Bool {
-        hasDatabase(in: host) && mesh_is_entry_locked(host, database.cString) != 0
+        databaseFileExists(inDirectory: host) && mesh_is_entry_locked(host, database.cString) != 0
     }
 }

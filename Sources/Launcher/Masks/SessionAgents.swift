@@ -9,7 +9,7 @@ import Identity
 import SystemIO
 import Workloads
 
-package struct SessionAgent: Equatable, Sendable {
+package struct SSHOrGPGAgent: Equatable, Sendable {
     /// `ssh-agent` or `gpg-agent`.
     let name: String
     /// The real path of the agent's socket.
@@ -19,8 +19,8 @@ package struct SessionAgent: Equatable, Sendable {
     var isAdmitted = false
 }
 
-extension MaskPlan {
-    mutating func addSSHAndGPGAgents(_ configuration: WorkloadConfiguration, account: UnixAccount) {
+extension PathMaskPlan {
+    mutating func addSSHAndGPGAgentSockets(_ configuration: WorkloadConfiguration, account: UnixAccount) {
         guard configuration.images.isEmpty, !IdentityPattern.meshOwn.matches(configuration.workload) else {
             return
         }
@@ -31,21 +31,21 @@ extension MaskPlan {
             [gnupg]
             + FileBytes.entryNames(inDirectory: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
         let candidates =
-            (Directories.environmentVariable("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
+            (MeshDirectorySetup.environmentVariable("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }
         for (name, candidate) in candidates {
             var status = stat()
-            guard let (path, _) = MaskPlan.realPathAndKind(candidate), stat(path, &status) == 0,
+            guard let (path, _) = PathMaskPlan.realPathAndKind(candidate), stat(path, &status) == 0,
                 status.st_mode & S_IFMT == S_IFSOCK, status.st_uid == account.userID,
-                let mask = directories.first(where: { MaskPlan.containsPath($0, path) })
+                let mask = directories.first(where: { PathMaskPlan.isPathWithin(directory: $0, path: path) })
             else { continue }
-            let given = binds.first { MaskPlan.containsPath($0.target, path) }
+            let given = binds.first { PathMaskPlan.isPathWithin(directory: $0.target, path: path) }
             // Skip an agent whose socket is in a directory that the config lists under `sockets`. The workload sees that host
             // directory unchanged.
             if let given, given.target != path { continue }
-            if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
+            if isCommand, given == nil { binds.append(BindMount(path, at: path, isReadOnly: false)) }
             agents.append(
-                SessionAgent(name: name, socket: path, mask: mask, isAdmitted: isCommand || given != nil))
+                SSHOrGPGAgent(name: name, socket: path, mask: mask, isAdmitted: isCommand || given != nil))
         }
     }
 }
@@ -54,12 +54,12 @@ extension MaskPlan {
 struct DummyAgentSockets {
     /// The SSH and GPG agents that are hidden from the workload, keyed by the dummy socket that listens in each agent's place.
     /// `directory` is a descriptor of the socket's directory.
-    private var waiting: [Int32: (agent: SessionAgent, directory: Int32)] = [:]
+    private var waiting: [Int32: (agent: SSHOrGPGAgent, directory: Int32)] = [:]
 
     var listeners: [Int32] { Array(waiting.keys) }
 
     /// Creates the dummy sockets. Must be called after the masks are mounted.
-    init(_ agents: [SessionAgent] = []) {
+    init(_ agents: [SSHOrGPGAgent] = []) {
         for agent in agents {
             // Create the socket's parent directories with mode 0700, because gpg rejects a directory that others can enter.
             var directory = agent.mask
@@ -79,7 +79,7 @@ struct DummyAgentSockets {
 
     /// Prints a hint after a program has connected to `listener`, and deletes that dummy socket so that the program can start its
     /// own agent.
-    mutating func handleConnection(_ listener: Int32) {
+    mutating func printHintAndRemoveSocket(listener: Int32) {
         guard let (agent, directory) = waiting.removeValue(forKey: listener) else { return }
         StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "

@@ -11,11 +11,11 @@ final class WorkloadMounts {
     private(set) var parts: [Int32] = []
 
     private let outer: Int32
-    private let gate: RunOpenInterceptor
-    private var trees: [MaskedTree] = []
+    private let gate: RunDirectoryOpenInterceptor
+    private var trees: [MaskedMountTree] = []
 
     /// Builds all mount trees, and leaves the calling process in the mount namespace of the workload's first program.
-    init(_ plan: LaunchPlan, gate: RunOpenInterceptor) throws(LaunchFailure) {
+    init(_ plan: LaunchPlan, gate: RunDirectoryOpenInterceptor) throws(LaunchFailure) {
         self.plan = plan
         self.gate = gate
         // Raise the descriptor limit temporarily, because each entry of /run may need one. The program inherits the original limit.
@@ -28,40 +28,43 @@ final class WorkloadMounts {
         try MountSetup.makeMountsSlaves()
         for memory in plan.sharedMemory { try MountSetup.mountTmpfs(at: memory.path, bytes: memory.bytes) }
         if let image = plan.image { try ImageMounts.isolateHostNameAndIPC(of: image) }
-        try MountSetup.mountProc { ProgramPIDChooser.setNextPID(launcher: plan.launcher) }
+        try MountSetup.mountProc { ProgramPIDChooser.setNextPID(preferringLauncherPID: plan.launcher) }
         hasOwnDevices = MountSetup.mountSysfs()
-        outer = try ProgramPIDNamespace.openCurrentNamespace("mnt")
+        outer = try ProgramPIDNamespace.openOwnNamespace(ofType: "mnt")
         for part in plan.parts {
             do throws(LaunchFailure) { try buildMountTree(of: part.image) } catch {
                 throw LaunchFailure("\(part.name): \(error.what)", fix: error.fix)
             }
-            parts.append(try ProgramPIDNamespace.openCurrentNamespace("mnt"))
+            parts.append(try ProgramPIDNamespace.openOwnNamespace(ofType: "mnt"))
             try MountSetup.enterMountNamespace(outer)
         }
         try buildMountTree(of: plan.image)
     }
 
-    private func buildMountTree(of image: ImagePlan?) throws(LaunchFailure) {
+    private func buildMountTree(of image: ImageLaunchPlan?) throws(LaunchFailure) {
         try MountSetup.unshareMountNamespace()
         let count: Int = trees.count
         if let image {
             try ImageMounts(image: image, mounts: self).buildRootFileSystem()
         } else {
             // Create /etc/resolv.conf if the host lacks it, because the workload's version needs a mount point.
-            if !Directories.isLink("/etc/resolv.conf") {
-                _ = try MountSetup.fileMountPoint(for: "/etc/resolv.conf")
+            if !MeshDirectorySetup.isSymbolicLink("/etc/resolv.conf") {
+                _ = try MountSetup.resolveOrCreateFileMountPoint(for: "/etc/resolv.conf")
             }
-            try prepareMaskedTree(of: "/", access: .following).attachInitialMounts(
+            try prepareMasksForHostDirectory("/", access: .following).attachInitialMounts(
                 at: try checked(open("/", Int32(MESH_PLACE_ONLY) | O_CLOEXEC), "cannot open /"))
         }
         if trees.count > count { try MountSetup.makeMountsShared() }
     }
 
     /// Prepares the masks for the host directory `source`. Must be called while the host's files are still visible.
-    func prepareMaskedTree(of source: String, access: MaskedTree.Access) throws(LaunchFailure) -> MaskedTree {
-        let tree = MaskedTree(
+    func prepareMasksForHostDirectory(_ source: String, access: MaskedMountTree.MountAccess)
+        throws(LaunchFailure) -> MaskedMountTree
+    {
+        let tree = MaskedMountTree(
             source, access: access, plan.masks,
-            name: RunViewStore.viewNamePrefix(of: plan.instance) + "\(trees.count)", gate: gate)
+            name: RunViewBackingDirectory.directoryNamePrefix(for: plan.instance) + "\(trees.count)",
+            gate: gate)
         try tree.prepareMounts(plan.masks)
         trees.append(tree)
         return tree
@@ -69,7 +72,7 @@ final class WorkloadMounts {
 
     /// Returns a monitor that keeps the masks up to date, or nil if no tree needs masks. Call this after the workload's first
     /// process has started.
-    func makeHostMonitor() throws(LaunchFailure) -> HostChangeMonitor? {
+    func makeMaskUpdateMonitor() throws(LaunchFailure) -> HostChangeMonitor? {
         guard trees.isEmpty else { return try HostChangeMonitor(trees, outer: outer, gate: gate, plan) }
         close(outer)
         return nil

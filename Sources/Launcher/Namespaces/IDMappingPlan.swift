@@ -22,7 +22,7 @@ package struct IDMappingPlan: Equatable, Sendable {
     }
 
     /// Specifies which process writes the ID maps of the outer user namespace.
-    package enum MapWriter: Equatable, Sendable {
+    package enum IDMapWriter: Equatable, Sendable {
         /// An unprivileged launcher, which can map only its own ID.
         case anybody
         /// A launcher that runs as root.
@@ -33,14 +33,14 @@ package struct IDMappingPlan: Equatable, Sendable {
 
     package var users: [Extent]
     package var groups: [Extent]
-    package var writer: MapWriter
+    package var writer: IDMapWriter
     /// The user ID map of the inner namespace (B). Its `outside` values are IDs in the outer namespace (A).
     package var innerUsers: [Extent]
     package var innerGroups: [Extent]
     /// Whether the workload keeps the IDs of the user who launched it, and so has no capabilities and can't gain privileges.
     package var isKept: Bool
 
-    package static func keepingCallerIDs(user: UInt32, group: UInt32) -> IDMappingPlan {
+    package static func mappingOnlyCallerIDs(user: UInt32, group: UInt32) -> IDMappingPlan {
         IDMappingPlan(
             users: [Extent(0, user, 1)], groups: [Extent(0, group, 1)], writer: .anybody,
             innerUsers: [Extent(user, 0, 1)], innerGroups: [Extent(group, 0, 1)], isKept: true)
@@ -52,13 +52,13 @@ package struct IDMappingPlan: Equatable, Sendable {
     ///   - users: the launcher's /proc/self/uid_map.
     ///   - groups: the launcher's /proc/self/gid_map.
     package static func mappingAllIDs(users: [Extent], groups: [Extent]) -> IDMappingPlan {
-        func identityMapped(_ extents: [Extent]) -> [Extent] {
+        func mappingIDsToThemselves(_ extents: [Extent]) -> [Extent] {
             extents.map { Extent($0.inside, $0.inside, $0.count) }
         }
         return IDMappingPlan(
-            users: identityMapped(users), groups: identityMapped(groups), writer: .launcher,
-            innerUsers: identityMapped(users),
-            innerGroups: identityMapped(groups), isKept: false)
+            users: mappingIDsToThemselves(users), groups: mappingIDsToThemselves(groups), writer: .launcher,
+            innerUsers: mappingIDsToThemselves(users),
+            innerGroups: mappingIDsToThemselves(groups), isKept: false)
     }
 
     package static func mappingSubordinateIDs(

@@ -6,14 +6,14 @@ import Workloads
 
 extension IDMappingPlan {
     /// Returns the ID mapping that the `user` setting requires when the launcher runs as `account`.
-    static func choose(
-        _ user: WorkloadConfiguration.User, account: UnixAccount
+    static func forUserSetting(
+        _ user: WorkloadConfiguration.User, launcherAccount account: UnixAccount
     ) throws(LaunchFailure) -> IDMappingPlan {
         let isRoot = account.userID == 0
         switch user {
-        case .automatic: return isRoot ? try mappingAllIDs() : keepingCallerIDs(account)
-        case .keep: return keepingCallerIDs(account)
-        case .root: return isRoot ? try mappingAllIDs() : try mappingSubordinateIDs(account)
+        case .automatic: return isRoot ? try mappingAllIDs() : keepingCallerIDs(of: account)
+        case .keep: return keepingCallerIDs(of: account)
+        case .root: return isRoot ? try mappingAllIDs() : try mappingSubordinateIDs(of: account)
         case .named(let name):
             // A root launcher has already switched to the named user, so any other account is an error.
             guard name == account.name else {
@@ -21,43 +21,43 @@ extension IDMappingPlan {
                     "\(account.name) cannot run a workload as user \(name)",
                     fix: "start mesh-launch as root, or as \(name)")
             }
-            return keepingCallerIDs(account)
+            return keepingCallerIDs(of: account)
         }
     }
 
     /// Returns the ID mapping for a program in an image, which may run as any of the image's users.
     ///
     /// - Parameter hasOneOwner: whether the image was unpacked without subordinate IDs, so that one user owns all its files.
-    static func forImage(
-        _ account: UnixAccount, user: ImageUser, hasOneOwner: Bool
+    static func forProgramInImage(
+        launcherAccount account: UnixAccount, imageUser user: ImageUser, hasOneOwner: Bool
     ) throws(LaunchFailure) -> IDMappingPlan {
         if account.userID == 0 { return try mappingAllIDs() }
-        guard hasOneOwner else { return try mappingSubordinateIDs(account) }
+        guard hasOneOwner else { return try mappingSubordinateIDs(of: account) }
         return mappingSingleID(account, as: user.userID, group: user.groupID)
     }
 
     /// Returns the ID mapping for working with images' files, which includes all IDs available to `account`.
-    static func forImageFiles(_ account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan {
+    static func forAccessingImageFiles(as account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan {
         if account.userID == 0 { return try mappingAllIDs() }
         let hasMapper = ["newuidmap", "newgidmap"].allSatisfy {
-            if case .found = ExecutableLocator.search(SystemText($0)) { true } else { false }
+            if case .found = ExecutableLocator.search(OSString($0)) { true } else { false }
         }
-        let plan = hasMapper ? try? mappingSubordinateIDs(account) : nil
+        let plan = hasMapper ? try? mappingSubordinateIDs(of: account) : nil
         return plan ?? mappingSingleID(account, as: 0, group: 0)
     }
 
     private static func mappingSingleID(_ account: UnixAccount, as user: UInt32, group: UInt32)
         -> IDMappingPlan
     {
-        var plan = keepingCallerIDs(user: account.userID, group: account.groupID)
+        var plan = mappingOnlyCallerIDs(user: account.userID, group: account.groupID)
         plan.innerUsers = [Extent(user, 0, 1)]
         plan.innerGroups = [Extent(group, 0, 1)]
         plan.isKept = false
         return plan
     }
 
-    private static func keepingCallerIDs(_ account: UnixAccount) -> IDMappingPlan {
-        keepingCallerIDs(user: account.userID, group: account.groupID)
+    private static func keepingCallerIDs(of account: UnixAccount) -> IDMappingPlan {
+        mappingOnlyCallerIDs(user: account.userID, group: account.groupID)
     }
 
     private static func mappingAllIDs() throws(LaunchFailure) -> IDMappingPlan {
@@ -67,7 +67,8 @@ extension IDMappingPlan {
         return mappingAllIDs(users: users, groups: groups)
     }
 
-    private static func mappingSubordinateIDs(_ account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan {
+    private static func mappingSubordinateIDs(of account: UnixAccount) throws(LaunchFailure) -> IDMappingPlan
+    {
         func ranges(_ path: String) throws(LaunchFailure) -> [SubordinateRange] {
             let ranges = SubordinateRange.parse(
                 FileBytes.readText(path) ?? "", name: account.name, userID: account.userID)

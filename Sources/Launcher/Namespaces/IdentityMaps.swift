@@ -5,7 +5,7 @@ import SystemIO
 
 extension IDMappingPlan {
     /// Writes the ID maps of the outer user namespace (A), which `process` is in. The calling process must be in the parent namespace.
-    func writeOuterMaps(_ process: pid_t) throws(LaunchFailure) {
+    func writeOuterNamespaceIDMaps(for process: pid_t) throws(LaunchFailure) {
         switch writer {
         case .anybody, .launcher:
             // A non-root user may write gid_map only after setgroups(2) has been disabled.
@@ -22,7 +22,7 @@ extension IDMappingPlan {
 
     /// Writes the ID maps of the inner user namespace (B). The calling process must be in the outer namespace (A), with its
     /// capabilities.
-    func writeInnerMaps(_ process: pid_t) throws(LaunchFailure) {
+    func writeInnerNamespaceIDMaps(for process: pid_t) throws(LaunchFailure) {
         try IDMappingPlan.writeProcFile("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
         try IDMappingPlan.writeProcFile(
             "/proc/\(process)/gid_map", to: IDMappingPlan.mapFileText(innerGroups))
@@ -47,7 +47,7 @@ extension IDMappingPlan {
     private static func runIDMapProgram(
         _ program: String, _ process: pid_t, _ extents: [Extent]
     ) throws(LaunchFailure) {
-        guard case .found(let path) = ExecutableLocator.search(SystemText(program)) else {
+        guard case .found(let path) = ExecutableLocator.search(OSString(program)) else {
             throw LaunchFailure(
                 "user: root needs \(program), which isn't installed", fix: "install the package uidmap")
         }
@@ -56,7 +56,7 @@ extension IDMappingPlan {
             words += [extent.inside, extent.outside, extent.count].map { String($0) }
         }
         var output: [UInt8] = []
-        let status = WaitStatus(raw: try Spawn.run(words, output: &output))
+        let status = WaitStatus(raw: try ProgramSpawner.run(words, output: &output))
         guard status == .exited(code: 0) else {
             throw LaunchFailure(
                 "`\(words.joined(separator: " "))` failed with \(status.text)",

@@ -18,7 +18,7 @@ struct NamespaceBuilder {
     let signals: InheritedSignals
     /// The socket to the launcher.
     let channel: Int32
-    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlyLaunchResources`.
+    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlySidecarAndDirectory`.
     let userNamespace: Int32
     /// Init's end of its socket to the launcher.
     let initChannel: Int32
@@ -30,7 +30,7 @@ struct NamespaceBuilder {
         for descriptor in launcherDescriptors { close(descriptor) }
         mesh_set_parent_death_signal(SIGKILL)
         do throws(LaunchFailure) {
-            try createNetworksAndStartInit()
+            try createNetworkNamespacesAndInit()
             _exit(0)
         } catch {
             sendToLauncher(.failed(error.description))
@@ -38,50 +38,53 @@ struct NamespaceBuilder {
         }
     }
 
-    private func createNetworksAndStartInit() throws(LaunchFailure) {
-        let fileEvents: Int32 = RunOpenInterceptor.openFileEventsDescriptor(for: plan)
+    private func createNetworkNamespacesAndInit() throws(LaunchFailure) {
+        let fileEvents: Int32 = RunDirectoryOpenInterceptor.makeFileEventsDescriptorIfNeeded(for: plan)
         try checked(
             mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)), "cannot enter the user namespace",
-            fix: containerAdvice)
+            fix: adviceIfDeniedByContainer)
         close(userNamespace)
-        let maker = KernelNetworkMaker()
-        try makeNetworks(maker)
+        let maker = KernelNetworkConfigurator()
+        try createAndSendNetworks(using: maker)
         maker.closeAll()
         // Clone init as a sibling of this process, so that the launcher is its parent.
         let initProcess = try checked(
             mesh_clone(UInt64(MESH_SIBLING | MESH_NEW_PROCESS_IDS | MESH_NEW_MOUNTS), 0),
             "cannot start the workload's init process"
-        ) { ProcessLimits.advice(forErrno: $0) + containerAdvice($0) }
+        ) { ProcessLimitAdvice.advice(forErrno: $0) + adviceIfDeniedByContainer(errorCode: $0) }
         if initProcess == 0 {
-            InitProcess(
+            WorkloadInitProcess(
                 plan: plan, signals: signals, channel: initChannel, start: startPipe, fileEvents: fileEvents
             ).run()
         }
         sendToLauncher(.initial(processID: initProcess))
     }
 
-    private func makeNetworks(_ maker: KernelNetworkMaker) throws(LaunchFailure) {
+    private func createAndSendNetworks(using maker: KernelNetworkConfigurator) throws(LaunchFailure) {
         var maker = maker
-        let network = try NetworkSetup.createNetworks(
-            plan.configuration.datapath, addresses: plan.ownAddress, pingGroups: plan.identity.pingGroups,
+        let network = try NetworkSetup.createNetworkNamespaces(
+            datapath: plan.configuration.datapath, addresses: plan.ownAddress,
+            pingGroups: plan.identity.pingGroups,
             hasPortProxy: plan.configuration.hasPortProxy, hostSysctls: HostSysctls.read(), using: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard
-            Packet.send(
-                NamespaceBuilderMessage.network(network).encoded(), descriptors: descriptors, to: channel)
+            UnixSocketPacket.send(
+                BuilderToLauncherMessage.network(network).encoded(), descriptors: descriptors, to: channel)
         else {
             throw LaunchFailure(
                 "cannot pass the workload's network to the launcher: \(errorText(errno))", fix: "")
         }
         if maker.dials >= 0 {
-            Packet.send(NamespaceBuilderMessage.dials.encoded(), descriptors: [maker.dials], to: channel)
+            UnixSocketPacket.send(
+                BuilderToLauncherMessage.dials.encoded(), descriptors: [maker.dials], to: channel)
         }
         if maker.packets >= 0 {
-            Packet.send(NamespaceBuilderMessage.packets.encoded(), descriptors: [maker.packets], to: channel)
+            UnixSocketPacket.send(
+                BuilderToLauncherMessage.packets.encoded(), descriptors: [maker.packets], to: channel)
         }
     }
 
-    private func sendToLauncher(_ report: NamespaceBuilderMessage) {
-        Packet.send(report.encoded(), to: channel)
+    private func sendToLauncher(_ report: BuilderToLauncherMessage) {
+        UnixSocketPacket.send(report.encoded(), to: channel)
     }
 }

@@ -17,13 +17,13 @@ import SystemIO
 
 struct ProgramPIDNamespace {
     /// An image's mount tree before its mounts are locked.
-    struct MountTree {
+    struct UnlockedImageMounts {
         /// A descriptor of the tree's mount namespace, which the outer user namespace owns.
         let mounts: Int32
         /// The mount points of volumes below /proc, which a fresh /proc would hide.
         let processFiles: [String]
 
-        init(_ image: ImagePlan, mounts: Int32) {
+        init(_ image: ImageLaunchPlan, mounts: Int32) {
             self.mounts = mounts
             processFiles = image.volumes.map(\.target).filter { $0.hasPrefix("/proc/") }
         }
@@ -38,15 +38,15 @@ struct ProgramPIDNamespace {
     ///   - user: the workload's user namespace (B), or nil for the workload's first process, which creates it.
     ///   - body: runs in the child after the setup.
     static func forkAsPID1(
-        in tree: MountTree, userNamespace user: Int32?, _ body: () -> Never
+        in tree: UnlockedImageMounts, userNamespace user: Int32?, _ body: () -> Never
     ) throws(LaunchFailure) -> (process: pid_t, namespace: ProgramPIDNamespace) {
-        let (own, childs) = try Packet.makeSocketPair()
+        let (own, childs) = try UnixSocketPacket.makeSocketPair()
         defer { close(own) }
         let child: pid_t = mesh_clone(UInt64(MESH_NEW_PROCESS_IDS), SIGCHLD)
         let code: Int32 = errno
         if child == 0 {
             close(own)
-            enterNamespaces(tree, userNamespace: user, reportingTo: childs)
+            setUpChildNamespaces(tree, userNamespace: user, reportingTo: childs)
             body()
         }
         close(childs)
@@ -54,9 +54,9 @@ struct ProgramPIDNamespace {
             throw LaunchFailure(
                 "cannot start the program's process: \(errorText(code))",
                 fix: code == ENOSPC
-                    ? "raise the sysctl user.max_pid_namespaces" : ProcessLimits.advice(forErrno: code))
+                    ? "raise the sysctl user.max_pid_namespaces" : ProcessLimitAdvice.advice(forErrno: code))
         }
-        guard case .packet(let packet) = Packet.receive(from: own) else {
+        guard case .packet(let packet) = UnixSocketPacket.receive(from: own) else {
             throw LaunchFailure("the program's process exited during setup", fix: "see mesh check")
         }
         guard packet.descriptors.count == 2 else {
@@ -67,7 +67,7 @@ struct ProgramPIDNamespace {
 
     /// Forks an additional process into this PID namespace. Returns its PID in the parent, and 0 in the child.
     func fork() throws(LaunchFailure) -> pid_t {
-        let own: Int32 = try ProgramPIDNamespace.openCurrentNamespace("pid")
+        let own: Int32 = try ProgramPIDNamespace.openOwnNamespace(ofType: "pid")
         defer { close(own) }
         try checked(mesh_enter_namespace(processes, 0), "cannot enter the program's PID namespace")
         let child: pid_t = mesh_clone(0, SIGCHLD)
@@ -80,7 +80,7 @@ struct ProgramPIDNamespace {
         throw code == ENOMEM
             ? LaunchFailure("the program has exited, or the host is out of memory", fix: "see mesh ps")
             : LaunchFailure(
-                "cannot start a process: \(errorText(code))", fix: ProcessLimits.advice(forErrno: code))
+                "cannot start a process: \(errorText(code))", fix: ProcessLimitAdvice.advice(forErrno: code))
     }
 
     func closeDescriptors() {
@@ -89,12 +89,12 @@ struct ProgramPIDNamespace {
     }
 
     /// Opens the calling process's namespace of the given type, such as `mnt` or `pid`.
-    static func openCurrentNamespace(_ name: String) throws(LaunchFailure) -> Int32 {
+    static func openOwnNamespace(ofType name: String) throws(LaunchFailure) -> Int32 {
         try checked(open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "cannot open the \(name) namespace")
     }
 
-    private static func enterNamespaces(
-        _ tree: MountTree, userNamespace user: Int32?, reportingTo channel: Int32
+    private static func setUpChildNamespaces(
+        _ tree: UnlockedImageMounts, userNamespace user: Int32?, reportingTo channel: Int32
     ) {
         do throws(LaunchFailure) {
             try checked(mesh_enter_namespace(tree.mounts, 0), "cannot enter the image's file system")
@@ -112,11 +112,13 @@ struct ProgramPIDNamespace {
                 }
             }
             try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "cannot copy the mounts")
-            let descriptors: [Int32] = [try openCurrentNamespace("pid"), try openCurrentNamespace("mnt")]
-            Packet.send([0], descriptors: descriptors, to: channel)
+            let descriptors: [Int32] = [
+                try openOwnNamespace(ofType: "pid"), try openOwnNamespace(ofType: "mnt"),
+            ]
+            UnixSocketPacket.send([0], descriptors: descriptors, to: channel)
             for descriptor in descriptors + [channel] { close(descriptor) }
         } catch {
-            Packet.send(Array(error.description.utf8), to: channel)
+            UnixSocketPacket.send(Array(error.description.utf8), to: channel)
             _exit(ExitCode.ownFailure)
         }
     }

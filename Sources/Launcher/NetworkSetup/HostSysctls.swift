@@ -33,7 +33,7 @@ struct HostSysctls {
 
     /// Returns the sysctls to apply in the workload. If the host allows reuse of ports in TIME_WAIT, even only on loopback, the
     /// sysctls are adjusted so that the workload can also reuse its ports quickly.
-    func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Sysctl] {
+    func workloadSysctls(for datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Sysctl] {
         var values = values
         // The value 2 enables TIME_WAIT reuse only for loopback traffic, so widen it to 1.
         if values[HostSysctls.reuse] == "2" { values[HostSysctls.reuse] = "1" }

@@ -107,7 +107,7 @@ package struct NetworkPlan: Equatable, Sendable {
     ///   - datapath: `veth` or `slirp`.
     ///   - own: the workload's virtual IPs.
     package init(
-        datapath: WorkloadConfiguration.Datapath, own: WorkloadAddresses, hasTAP: Bool,
+        datapath: WorkloadConfiguration.Datapath, own: WorkloadVirtualIPs, hasTAP: Bool,
         hasPortProxy: Bool = false
     ) {
         let source = IPAddress(v4: own.v4)
@@ -115,7 +115,8 @@ package struct NetworkPlan: Equatable, Sendable {
         if datapath == .veth { steps += NetworkPlan.vethSetupSteps(source, own.ranges) }
         if hasTAP {
             let gateway = IPAddress(v4: own.ranges.own.gateway.number)
-            steps += NetworkPlan.tapSetupSteps(besideVeth: datapath == .veth, source, gateway)
+            steps += NetworkPlan.tapSetupSteps(
+                alongsideVeth: datapath == .veth, workloadAddress: source, gateway: gateway)
         }
         if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
         // Add the local routes last, because their source address must already exist. The routes need an explicit source: without
@@ -177,7 +178,9 @@ package struct NetworkPlan: Equatable, Sendable {
         ]
     }()
 
-    private static func tapSetupSteps(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress)
+    private static func tapSetupSteps(
+        alongsideVeth besideVeth: Bool, workloadAddress own: IPAddress, gateway: IPAddress
+    )
         -> [NamespacedStep]
     {
         let device = tapDevice(besideVeth: besideVeth)

@@ -5,7 +5,7 @@ import Workloads
 
 /// The kernel operations that network setup needs. `enterNewNamespace` moves the process into a new network namespace. Later
 /// calls, such as setting sysctls and creating the TAP, apply to that namespace.
-protocol NetworkMaker {
+protocol NetworkConfigurator {
     mutating func enterNewNamespace(_ space: NetworkPlan.Namespace) throws(LaunchFailure)
     /// Writes a sysctl. Returns false if it is optional and couldn't be set.
     @discardableResult
@@ -20,11 +20,11 @@ protocol NetworkMaker {
 
 enum NetworkSetup {
     /// Creates a workload's network namespaces, and returns the datapath and features that were actually set up.
-    static func createNetworks(
-        _ wanted: WorkloadConfiguration.Datapath, addresses own: WorkloadAddresses,
+    static func createNetworkNamespaces(
+        datapath wanted: WorkloadConfiguration.Datapath, addresses own: WorkloadVirtualIPs,
         pingGroups: ClosedRange<UInt32>,
         hasPortProxy: Bool = false, hostSysctls host: HostSysctls = HostSysctls(),
-        using maker: inout some NetworkMaker
+        using maker: inout some NetworkConfigurator
     ) throws(LaunchFailure) -> SidecarNetworkSetup {
         var network = SidecarNetworkSetup(datapath: .slirp, hasTAP: true, hasIPv6: false)
         if wanted != .slirp { _ = try enterAndConfigureNamespace(.mesh, pingGroups, hasVeth: true, &maker) }
@@ -44,8 +44,8 @@ enum NetworkSetup {
                 maker.releaseNamespace(.mesh)
             }
         }
-        for setting in host.settings(on: network.datapath) { try maker.setSysctl(setting) }
-        network.hasTAP = try makeTAP(isNeeded: network.datapath == .slirp, &maker)
+        for setting in host.workloadSysctls(for: network.datapath) { try maker.setSysctl(setting) }
+        network.hasTAP = try createTAPIfPossible(isRequired: network.datapath == .slirp, using: &maker)
         let plan = NetworkPlan(
             datapath: network.datapath, own: own, hasTAP: network.hasTAP, hasPortProxy: hasPortProxy)
         for placed in plan.steps { try maker.perform(placed) }
@@ -62,7 +62,7 @@ enum NetworkSetup {
     /// kernel supports IPv6. Without `hasVeth`, returns false.
     private static func enterAndConfigureNamespace(
         _ space: NetworkPlan.Namespace, _ pingGroups: ClosedRange<UInt32>, hasVeth: Bool,
-        _ maker: inout some NetworkMaker
+        _ maker: inout some NetworkConfigurator
     ) throws(LaunchFailure) -> Bool {
         try maker.enterNewNamespace(space)
         for setting in NetworkPlan.sysctls(space, pingGroups: pingGroups) { try maker.setSysctl(setting) }
@@ -72,8 +72,8 @@ enum NetworkSetup {
         return hasAll
     }
 
-    private static func makeTAP(
-        isNeeded: Bool, _ maker: inout some NetworkMaker
+    private static func createTAPIfPossible(
+        isRequired isNeeded: Bool, using maker: inout some NetworkConfigurator
     ) throws(LaunchFailure) -> Bool {
         try maker.setSysctl(NetworkPlan.withoutIPv6)
         do throws(LaunchFailure) {
@@ -93,7 +93,7 @@ enum NetworkSetup {
     /// Performs `steps`, and returns false at the first one that fails. The IPv6 steps can fail because a kernel may support IPv6
     /// but forbid its use.
     private static func performAll(
-        _ steps: [NetworkPlan.NamespacedStep], _ maker: inout some NetworkMaker
+        _ steps: [NetworkPlan.NamespacedStep], _ maker: inout some NetworkConfigurator
     ) -> Bool {
         do throws(LaunchFailure) {
             for placed in steps { try maker.perform(placed) }

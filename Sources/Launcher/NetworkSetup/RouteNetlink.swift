@@ -17,7 +17,8 @@ final class RouteNetlink {
             throw LaunchFailure("cannot create a netlink socket", fix: "free some memory")
         }
         self.socket = socket
-        try RouteNetlink.check(nl_connect(socket, NETLINK_ROUTE), "cannot open a netlink socket")
+        try RouteNetlink.throwIfNetlinkError(
+            nl_connect(socket, NETLINK_ROUTE), "cannot open a netlink socket")
     }
 
     deinit { nl_socket_free(socket) }
@@ -48,7 +49,7 @@ final class RouteNetlink {
             rtnl_link_set_ifindex(other, index + 1)
             result = rtnl_link_add(socket, link, NLM_F_CREATE | NLM_F_EXCL)
         }
-        try RouteNetlink.check(result, "cannot create the veth pair \(name), \(peer)")
+        try RouteNetlink.throwIfNetlinkError(result, "cannot create the veth pair \(name), \(peer)")
         cacheIndex(name, index: index)
         return index + 1
     }
@@ -68,7 +69,7 @@ final class RouteNetlink {
         rtnl_link_set_ifindex(link, index)
         if up { rtnl_link_set_flags(wanted, UInt32(IFF_UP)) }
         if let mtu { rtnl_link_set_mtu(wanted, mtu) }
-        try RouteNetlink.check(
+        try RouteNetlink.throwIfNetlinkError(
             rtnl_link_change(socket, link, wanted, 0), "cannot configure the device \(device)")
     }
 
@@ -88,16 +89,18 @@ final class RouteNetlink {
     private static let packetSizeAttribute: Int32 = 63
 
     /// Adds an address to `device`. IPv6 addresses skip duplicate address detection, and IPv4 addresses create no prefix route.
-    func add(_ prefix: AddressPrefix, to device: String) throws(LaunchFailure) {
+    func addAddress(_ prefix: AddressPrefix, to device: String) throws(LaunchFailure) {
         let index = try index(of: device)
         guard let address = rtnl_addr_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_addr_put(address) }
         let local = try RouteNetlink.makeNetlinkAddress(prefix)
         defer { nl_addr_put(local) }
         rtnl_addr_set_ifindex(address, index)
-        try RouteNetlink.check(rtnl_addr_set_local(address, local), "cannot use the address \(prefix)")
+        try RouteNetlink.throwIfNetlinkError(
+            rtnl_addr_set_local(address, local), "cannot use the address \(prefix)")
         rtnl_addr_set_flags(address, UInt32(prefix.address.isV6 ? IFA_F_NODAD : IFA_F_NOPREFIXROUTE))
-        try RouteNetlink.check(rtnl_addr_add(socket, address, 0), "cannot assign \(prefix) to \(device)")
+        try RouteNetlink.throwIfNetlinkError(
+            rtnl_addr_add(socket, address, 0), "cannot assign \(prefix) to \(device)")
     }
 
     func add(_ route: NetworkPlan.Route) throws(LaunchFailure) {
@@ -108,7 +111,8 @@ final class RouteNetlink {
         defer { rtnl_route_put(entry) }
         let destination = try RouteNetlink.makeNetlinkAddress(route.destination)
         defer { nl_addr_put(destination) }
-        try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "cannot use \(route.destination)")
+        try RouteNetlink.throwIfNetlinkError(
+            rtnl_route_set_dst(entry, destination), "cannot use \(route.destination)")
         let table = UInt32((route.isInMainTable ? RT_TABLE_MAIN : RT_TABLE_LOCAL).rawValue)
         rtnl_route_set_table(entry, route.isOfPortRelay ? RouteNetlink.portProxyTable : table)
         if route.metric != 0 { rtnl_route_set_priority(entry, route.metric) }
@@ -128,9 +132,10 @@ final class RouteNetlink {
         if let source = route.source {
             let address = try RouteNetlink.makeNetlinkAddress(AddressPrefix(source))
             defer { nl_addr_put(address) }
-            try RouteNetlink.check(rtnl_route_set_pref_src(entry, address), "cannot use \(source)")
+            try RouteNetlink.throwIfNetlinkError(
+                rtnl_route_set_pref_src(entry, address), "cannot use \(source)")
         }
-        try RouteNetlink.check(
+        try RouteNetlink.throwIfNetlinkError(
             rtnl_route_add(socket, entry, NLM_F_EXCL),
             "cannot add the route to \(route.destination) on \(route.device)")
     }
@@ -142,11 +147,11 @@ final class RouteNetlink {
         let address = try RouteNetlink.makeNetlinkAddress(source)
         defer { nl_addr_put(address) }
         rtnl_rule_set_family(rule, source.address.isV6 ? AF_INET6 : AF_INET)
-        try RouteNetlink.check(rtnl_rule_set_src(rule, address), "cannot use \(source)")
+        try RouteNetlink.throwIfNetlinkError(rtnl_rule_set_src(rule, address), "cannot use \(source)")
         rtnl_rule_set_table(rule, RouteNetlink.portProxyTable)
         rtnl_rule_set_prio(rule, 100)
         rtnl_rule_set_action(rule, UInt8(FR_ACT_TO_TBL))
-        try RouteNetlink.check(
+        try RouteNetlink.throwIfNetlinkError(
             rtnl_rule_add(socket, rule, NLM_F_EXCL), "cannot add the routing rule for replies from \(source)")
     }
 
@@ -155,7 +160,7 @@ final class RouteNetlink {
     private func index(of device: String) throws(LaunchFailure) -> Int32 {
         if let known = indexes[device] { return known }
         var link: OpaquePointer?
-        try RouteNetlink.check(
+        try RouteNetlink.throwIfNetlinkError(
             rtnl_link_get_kernel(socket, 0, device, &link), "cannot find the device \(device)")
         defer { rtnl_link_put(link) }
         let index = rtnl_link_get_ifindex(link)
@@ -175,7 +180,9 @@ final class RouteNetlink {
         LaunchFailure("libnl is out of memory", fix: "free some memory")
     }
 
-    private static func check(_ code: Int32, _ what: @autoclosure () -> String) throws(LaunchFailure) {
+    private static func throwIfNetlinkError(_ code: Int32, _ what: @autoclosure () -> String)
+        throws(LaunchFailure)
+    {
         guard code < 0 else { return }
         throw LaunchFailure("\(what()): \(String(cString: nl_geterror(code)))", fix: "")
     }

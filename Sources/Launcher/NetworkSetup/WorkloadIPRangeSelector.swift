@@ -19,11 +19,11 @@ enum WorkloadIPRangeSelector {
         // writes the range file first, and creates the two directories later.
         choice.isEarlier = [paths.flowRecordsDirectory(of: workload), paths.stateDataDirectory(workload)]
             .contains(
-                where: Directories.exists)
+                where: MeshDirectorySetup.exists)
         choice.kept = FileBytes.readText(file).flatMap {
             try? VirtualAddressRange(parsing: String($0.prefix { !$0.isNewline }))
         }
-        switch Directories.environmentVariable(InstanceAddressRanges.variable) {
+        switch MeshDirectorySetup.environmentVariable(InstanceAddressRanges.variable) {
         case nil: break
         case InstanceAddressRanges.earlier?: choice.isEarlier = true
         case let text?:

@@ -28,10 +28,10 @@ struct ExecRequestServer {
         var isDetached: Bool = false
     }
 
-    private let context: ExecutionContext
+    private let context: ProgramExecutionContext
     /// Each program's execution context (namespaces, environment and credentials) by program name, if the workload has several
     /// programs.
-    private var contexts: [String: ExecutionContext]
+    private var contexts: [String: ProgramExecutionContext]
     /// The signal emulators of the programs that run as PID 1 of their own PID namespace, by program name.
     private var firstProcesses: [String: PID1SignalEmulator] = [:]
     /// The name of the program whose image is the workload's main image.
@@ -40,7 +40,7 @@ struct ExecRequestServer {
     /// The pids of the running programs, which are their session ids, too.
     private(set) var processes: Set<pid_t> = []
 
-    init(context: ExecutionContext, contexts: [String: ExecutionContext], leader: String?) {
+    init(context: ProgramExecutionContext, contexts: [String: ProgramExecutionContext], leader: String?) {
         self.context = context
         self.leader = leader
         self.contexts = contexts
@@ -54,7 +54,7 @@ struct ExecRequestServer {
     /// Handles all pending requests on a client's connection.
     mutating func readRequests(from connection: Int32) {
         while let index = clients.firstIndex(where: { $0.connection == connection }) {
-            switch Packet.receive(from: connection) {
+            switch UnixSocketPacket.receive(from: connection) {
             case .nothing: return
             case .end: disconnectClient(index)
             case .packet(let packet):
@@ -62,8 +62,10 @@ struct ExecRequestServer {
                 switch try? ProgramControlMessage(canonical: packet.bytes) {
                 case .begin? where clients[index].process == 0 && packet.descriptors.count == 4:
                     startProgram(index, packet.descriptors)
-                case .signal(let number, let toGroup)?: signal(clients[index], number, toGroup: toGroup)
-                case .follow(let program)? where clients[index].process == 0: attachToProgram(index, program)
+                case .signal(let number, let toGroup)?:
+                    signalProgram(of: clients[index], signal: number, toGroup: toGroup)
+                case .follow(let program)? where clients[index].process == 0:
+                    attachClient(at: index, toProgram: program)
                 default: disconnectClient(index)
                 }
             }
@@ -75,7 +77,7 @@ struct ExecRequestServer {
         guard processes.remove(process) != nil else { return false }
         var status: Int32 = status
         if let (name, first) = firstProcesses.first(where: { $0.value.process == process }) {
-            status = first.adjustedWaitStatus(status)
+            status = first.waitStatusWithOriginalSignal(status)
             firstProcesses[name] = nil
             contexts[name]?.namespace?.closeDescriptors()
             contexts[name]?.namespace = nil
@@ -84,7 +86,7 @@ struct ExecRequestServer {
             clients[index].hasEnded = true
             // Let the client close the connection. If init closed it while a signal request was still unread, the exit report
             // would be discarded.
-            ExecRequestServer.report(.ended(waitStatus: status), to: clients[index].connection)
+            ExecRequestServer.sendResult(.ended(waitStatus: status), to: clients[index].connection)
         }
         return true
     }
@@ -101,8 +103,9 @@ struct ExecRequestServer {
             }
             let order = try ExecRequestServer.readExecRequest(in: descriptors[0])
             let child: pid_t = try fork(
-                ExecRequestProcess(
-                    order: order, context: try context(of: order), streams: Array(descriptors[1...]),
+                ExecChildProcess(
+                    order: order, context: try executionContext(for: order),
+                    streams: Array(descriptors[1...]),
                     connection: connection))
             clients[index].process = child
             clients[index].run = order.run
@@ -117,14 +120,14 @@ struct ExecRequestServer {
 
     /// Forks the requested process. If required, the child becomes PID 1 of a new PID namespace. Otherwise the child joins the
     /// running program's PID namespace, or init's if the program has none.
-    private mutating func fork(_ process: ExecRequestProcess) throws(LaunchFailure) -> pid_t {
+    private mutating func fork(_ process: ExecChildProcess) throws(LaunchFailure) -> pid_t {
         if let name = process.order.run, name == process.order.program, let tree = process.context.tree,
             firstProcesses[name] == nil
         {
             let (child, namespace) = try ProgramPIDNamespace.forkAsPID1(
                 in: tree, userNamespace: process.context.user
             ) {
-                process.run(isInside: true)
+                process.run(hasEnteredNamespaces: true)
             }
             firstProcesses[name] = PID1SignalEmulator(child)
             contexts[name]?.namespace = namespace
@@ -132,13 +135,15 @@ struct ExecRequestServer {
         }
         let child: pid_t =
             if let namespace = process.context.namespace { try namespace.fork() } else {
-                try checked(mesh_clone(0, SIGCHLD), "cannot start a process", fix: ProcessLimits.advice)
+                try checked(mesh_clone(0, SIGCHLD), "cannot start a process", fix: ProcessLimitAdvice.advice)
             }
         if child == 0 { process.run() }
         return child
     }
 
-    private func context(of order: ProgramExecRequest) throws(LaunchFailure) -> ExecutionContext {
+    private func executionContext(for order: ProgramExecRequest) throws(LaunchFailure)
+        -> ProgramExecutionContext
+    {
         // A program from the workload's config that has no image of its own uses the workload's default execution context. That
         // context stays valid when the main program restarts.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
@@ -169,7 +174,7 @@ struct ExecRequestServer {
 
     /// Attaches a client to the running program named `program`, so that the client can signal that program and receive its exit
     /// status.
-    private mutating func attachToProgram(_ index: Int, _ program: String) {
+    private mutating func attachClient(at index: Int, toProgram program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {
             let failure = LaunchFailure("\(program) is not running", fix: "")
@@ -182,10 +187,12 @@ struct ExecRequestServer {
         clients[index].isFollower = true
     }
 
-    private mutating func signal(_ client: Client, _ number: Int32, toGroup: Bool) {
+    private mutating func signalProgram(of client: Client, signal number: Int32, toGroup: Bool) {
         guard client.process != 0, !client.hasEnded else { return }
         let number = client.isFollower && number == SIGTERM ? client.stopSignal : number
-        if let name = client.run, firstProcesses[name]?.takeDefaultAction(of: number) == true { return }
+        if let name = client.run, firstProcesses[name]?.emulateDefaultActionIfUnhandled(for: number) == true {
+            return
+        }
         // Fall back to signaling the process alone, because a newly forked process doesn't lead a group yet.
         if !toGroup || kill(-client.process, number) < 0 { ProgramSignal.send(number, to: client.process) }
     }
@@ -193,16 +200,17 @@ struct ExecRequestServer {
     private mutating func disconnectClient(_ index: Int) {
         let client = clients.remove(at: index)
         if !client.isFollower, !client.isDetached {
-            for number in [SIGHUP, SIGCONT] { signal(client, number, toGroup: true) }
+            for number in [SIGHUP, SIGCONT] { signalProgram(of: client, signal: number, toGroup: true) }
         }
         close(client.connection)
     }
 
     static func reportStartFailure(_ failure: LaunchFailure, to connection: Int32) {
-        report(.notStarted(what: failure.what, fix: failure.fix, exitCode: failure.exitCode), to: connection)
+        sendResult(
+            .notStarted(what: failure.what, fix: failure.fix, exitCode: failure.exitCode), to: connection)
     }
 
-    static func report(_ report: ProgramExecResult, to connection: Int32) {
-        Packet.send(report.encoded(), to: connection)
+    static func sendResult(_ report: ProgramExecResult, to connection: Int32) {
+        UnixSocketPacket.send(report.encoded(), to: connection)
     }
 }

@@ -31,7 +31,7 @@ struct RotatingLogFiles {
         let parent = paths.logDirectory(workload)
         for number in 0..<Limits.outputDirectoriesMaximum {
             let directory = "\(parent)/\(MeshPaths.instanceLogDirectoryName(number, program: program))"
-            try Directories.createPrivateDirectory(
+            try MeshDirectorySetup.createPrivateDirectory(
                 directory, owner: owner, overrideVariable: "MESH_STATE_DIR")
             let lockPath = directory + "/" + MeshPaths.outputLockName
             let lock = try checked(

@@ -28,7 +28,7 @@ struct GuestCertificateRenewer {
     {
         guard
             let file = GuestCertificateRenewer.tokenFileFromEnvironment
-                ?? (Directories.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
+                ?? (MeshDirectorySetup.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
         else { return nil }
         guard file.hasPrefix("/") else {
             // The value isn't shown, because it may be the token itself.
@@ -44,21 +44,23 @@ struct GuestCertificateRenewer {
         ]
     }
 
-    static var tokenFileFromEnvironment: String? { Directories.environmentVariable(MeshPaths.joinFileName) }
+    static var tokenFileFromEnvironment: String? {
+        MeshDirectorySetup.environmentVariable(MeshPaths.joinFileName)
+    }
 
     private var lifetime: CertificateLifetime? {
         guard
             let issuer = FileBytes.read(paths.issuerCertificateFile).flatMap({
                 try? Certificate(canonical: $0)
             }), issuer.isGuest,
-            Directories.exists(paths.trustBundleFile)
+            MeshDirectorySetup.exists(paths.trustBundleFile)
         else { return nil }
         return CertificateLifetime(of: issuer)
     }
 
     /// Joins the domain unless the certificate is still valid, so a guest with a valid certificate can start while no manager is
     /// reachable. Call this before the node starts.
-    mutating func joinIfNeeded() throws(LaunchFailure) {
+    mutating func joinDomainUnlessCertificateValid() throws(LaunchFailure) {
         if let lifetime, WallTime.current() < lifetime.end { return }
         guard ChildProcess.wait(for: try startJoinProcess()) == 0 else {
             throw LaunchFailure("cannot join the domain with the token in \(tokenFile)", fix: "")
@@ -99,14 +101,14 @@ struct GuestCertificateRenewer {
 
     private mutating func startJoinProcess() throws(LaunchFailure) -> pid_t {
         stamps = currentStamps
-        return try Spawn.fork(command[0], parentDeathSignal: SIGKILL) { [command, paths] in
+        return try ProgramSpawner.fork(command[0], parentDeathSignal: SIGKILL) { [command, paths] in
             // Redirect stdin and stdout, because they belong to the workload's program.
             dup2(open("/dev/null", O_RDONLY), STDIN_FILENO)
             dup2(STDERR_FILENO, STDOUT_FILENO)
             ChildProcess.execute(
                 command,
                 environment: MeshProcessEnvironment.makeEnvironmentArray(
-                    overrides: MeshProcessEnvironment.directoryVariables(paths)))
+                    overrides: MeshProcessEnvironment.homeAndMeshDirectoryVariables(for: paths)))
         }
     }
 }

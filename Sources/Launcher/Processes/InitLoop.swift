@@ -16,7 +16,7 @@ struct InitLoop {
     private let stopSignal: Int32
     private let usesImage: Bool
     private var ordered: ExecRequestServer
-    private var direct = RecentGroupSignals()
+    private var direct = RecentProcessGroupSignals()
     /// Whether the workload has been asked to stop.
     private var isStopping = false
     /// Emulates the default signal actions for a program that runs as PID 1. Nil if the workload's program isn't PID 1.
@@ -30,8 +30,8 @@ struct InitLoop {
     private static let initHintSeconds: UInt64 = 8
 
     init(
-        _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
-        contexts: [String: ExecutionContext], agents: DummyAgentSockets, follower: HostChangeMonitor?
+        _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ProgramExecutionContext,
+        contexts: [String: ProgramExecutionContext], agents: DummyAgentSockets, follower: HostChangeMonitor?
     ) {
         self.agents = agents
         self.follower = follower
@@ -50,27 +50,27 @@ struct InitLoop {
     mutating func run() -> Never {
         guard let signals = try? InheritedSignals.makeSignalDescriptor() else { _exit(ExitCode.ownFailure) }
         while true {
-            follower?.processPendingWork()
+            follower?.updateMountsAndAnswerOpens()
             let listeners = agents.listeners
             let tables: [Int32] = follower?.mountTables ?? []
             let gates: [Int32] = [follower?.gate.descriptor ?? -1].filter { $0 >= 0 }
             var polled =
                 ([signals, channel] + gates + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
-            MemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
+            IdleMemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
             // Handle signals first, because a launcher command may forward a signal that also arrived directly.
             handleSignals(signals)
             if polled[1].isReady { handleLauncherCommand(signals) }
             for entry in polled[(2 + gates.count)...] where entry.isReady {
                 if tables.contains(entry.descriptor) {
-                    follower?.requestUpdate()
+                    follower?.requestMountTreeUpdate()
                 } else if listeners.contains(entry.descriptor) {
-                    agents.handleConnection(entry.descriptor)
+                    agents.printHintAndRemoveSocket(listener: entry.descriptor)
                 } else {
                     ordered.readRequests(from: entry.descriptor)
                 }
             }
-            printInitHintIfDue()
+            suggestInitOptionIfDue()
         }
     }
 
@@ -81,7 +81,7 @@ struct InitLoop {
 
     /// Suggests `init: true` if the program, as PID 1, has outlasted the stop signal. Node.js, for example, re-raises SIGTERM,
     /// which the kernel drops for PID 1.
-    private mutating func printInitHintIfDue() {
+    private mutating func suggestInitOptionIfDue() {
         guard let due = initHintAt, due <= MonotonicTime.current() else { return }
         initHintAt = nil
         StandardStreams.printError(
@@ -102,31 +102,33 @@ struct InitLoop {
                 if signal.code <= 0 {
                     direct.record(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {
-                    processOne?.takeDefaultAction(of: signal.number)
+                    processOne?.emulateDefaultActionIfUnhandled(for: signal.number)
                 }
             }
         }
     }
 
     private mutating func handleLauncherCommand(_ signals: Int32) {
-        switch Packet.receive(from: channel) {
+        switch UnixSocketPacket.receive(from: channel) {
         case .nothing: return
         // The workload must not outlive its launcher.
         case .end: _exit(ExitCode.ownFailure)
         case .packet(let packet):
             handleSignals(signals)
-            switch InitCommand(packet.bytes) {
+            switch LauncherToInitCommand(packet.bytes) {
             case .forward(let signal, let value):
                 recordStopRequest(signal)
                 if signal == SIGTERM, processOne != nil, initHintAt == nil {
                     initHintAt = MonotonicTime.current() + .seconds(InitLoop.initHintSeconds)
                 }
                 if direct.consumeDuplicate(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup {
-                    processOne?.takeDefaultAction(of: signal)
+                    processOne?.emulateDefaultActionIfUnhandled(for: signal)
                     return
                 }
                 let effectiveSignal = signal == SIGTERM ? stopSignal : signal
-                guard processOne?.takeDefaultAction(of: effectiveSignal) != true else { return }
+                guard processOne?.emulateDefaultActionIfUnhandled(for: effectiveSignal) != true else {
+                    return
+                }
                 if let value {
                     mesh_queue_signal(workload, effectiveSignal, Int(value))
                 } else {
@@ -134,10 +136,10 @@ struct InitLoop {
                 }
             case .hangUp(let signal):
                 recordStopRequest(signal)
-                if processOne?.takeDefaultAction(of: signal) != true, !isInOurGroup {
+                if processOne?.emulateDefaultActionIfUnhandled(for: signal) != true, !isInOurGroup {
                     ProgramSignal.send(signal, to: workload)
                 }
-            case .followHost: follower?.requestUpdate()
+            case .followHost: follower?.requestMountTreeUpdate()
             case .serve: for connection in packet.descriptors { ordered.addClient(connection) }
             case nil: return
             }
@@ -153,7 +155,7 @@ struct InitLoop {
 
     private mutating func reapChildren() {
         var status: Int32 = 0
-        orphans.detectWrapperCommand(of: workload)
+        orphans.recordWhetherProgramIsWrapper(process: workload)
         // Read the security label first, because it is unavailable once the process has been reaped.
         let label: LinuxSecurityModule.AppArmorLabel? = LinuxSecurityModule.appArmorLabel(of: workload)
         while true {
@@ -170,9 +172,9 @@ struct InitLoop {
             case .exited, .killed:
                 if status == 0, !isStopping { warnIfDaemonized() }
                 if status != 0, !isStopping, let label, label.canDeny { warnAboutAppArmorProfile(label) }
-                follower?.flushRunDirectoryChanges()
+                follower?.propagateRunChangesToHost()
                 if status == 0, follower?.hasLockConflict == true { status = ExitCode.ownFailure << 8 }
-                report(.ended(waitStatus: processOne?.adjustedWaitStatus(status) ?? status))
+                report(.ended(waitStatus: processOne?.waitStatusWithOriginalSignal(status) ?? status))
                 _exit(0)
             }
         }
@@ -190,11 +192,15 @@ struct InitLoop {
     /// Warns if the program seems to have daemonized. If it was PID 1, the kernel has already killed its
     /// children, so an early exit is the only evidence.
     private func warnIfDaemonized() {
-        guard processOne != nil else { return orphans.printWarning(ignoringSessions: ordered.processes) }
+        guard processOne != nil else {
+            return orphans.warnAboutRemainingProcesses(ignoringSessions: ordered.processes)
+        }
         if let until = daemonizeDeadline, MonotonicTime.current() < until {
             StandardStreams.printError(orphans.earlyExitWarning)
         }
     }
 
-    private func report(_ report: InitMessage) { Packet.send(report.encoded(), to: channel) }
+    private func report(_ report: InitToLauncherMessage) {
+        UnixSocketPacket.send(report.encoded(), to: channel)
+    }
 }

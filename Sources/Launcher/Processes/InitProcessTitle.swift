@@ -1,6 +1,6 @@
 // Sets the name under which init appears in process lists.
 //
-// Init assumes that a signal sent to it also reached the program (`RecentGroupSignals`). So a command such as pkill(1) must not match
+// Init assumes that a signal sent to it also reached the program (`RecentProcessGroupSignals`). So a command such as pkill(1) must not match
 // init when it selects launchers by name or options. A command that selects by the program's arguments matches both init and the
 // program.
 
@@ -13,11 +13,11 @@ enum InitProcessTitle {
 
     /// Replaces the command line inherited from the launcher with `init`, followed by the arguments after `--`.
     static func setProcessTitle() {
-        let command = SystemText.arguments.drop { $0 != SystemText("--") }.dropFirst()
+        let command = OSString.arguments.drop { $0 != OSString("--") }.dropFirst()
         _ = FileBytes.writeKernelSetting("/proc/self/comm", to: name)
-        let room = SystemText.arguments.reduce(0) { $0 + $1.bytes.count + 1 }
+        let room = OSString.arguments.reduce(0) { $0 + $1.bytes.count + 1 }
         guard let line = mesh_arguments().pointee else { return }
-        let words = ([SystemText(name)] + command).flatMap(\.cString).prefix(room - 1)
+        let words = ([OSString(name)] + command).flatMap(\.cString).prefix(room - 1)
         line.update(repeating: 0, count: room)
         line.update(from: Array(words), count: words.count)
     }

@@ -21,7 +21,7 @@ struct InstanceDirectory {
 
     init(_ instance: InstanceID, in paths: MeshPaths) throws(LaunchFailure) {
         path = paths.instanceDirectory(instance)
-        // Hold the parent's lock until the new directory is locked, so that `removeAbandoned` doesn't delete it as abandoned.
+        // Hold the parent's lock until the new directory is locked, so that `removeAbandonedDirectories` doesn't delete it as abandoned.
         let gate = try InstanceDirectory.lockInstancesDirectory(paths)
         defer { close(gate) }
         try checked(mkdir(path, 0o700), "cannot create the directory \(path)") {
@@ -55,7 +55,7 @@ struct InstanceDirectory {
             try checked(
                 FileBytes.overwrite(path + "/" + InstanceAddressAndDNSInfo.fileName, with: own.encoded))
         }
-        try ResolverFileWriter(plan).write()
+        try ResolverFileWriter(plan).writeFiles()
         for memory in plan.sharedMemory {
             try checked(mkdir(memory.path, 0o700), "cannot create the directory \(memory.path)")
         }
@@ -73,12 +73,12 @@ struct InstanceDirectory {
     var isComplete: Bool {
         FileBytes.isSameFile(lock, as: path + "/" + InstanceDirectory.launchName)
             && [MeshPaths.ordersSocketName, MeshPaths.configurationName].allSatisfy {
-                Directories.exists("\(path)/\($0)")
+                MeshDirectorySetup.exists("\(path)/\($0)")
             }
     }
 
     /// Deletes the remains of this directory and recreates it. The sidecar then rewrites its own files, using the current config.
-    func recreated(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
+    func deleteAndRecreate(_ plan: LaunchPlan) throws(LaunchFailure) -> InstanceDirectory {
         remove()
         let renewed = try InstanceDirectory(plan.instance, in: plan.paths)
         try renewed.populate(plan)
@@ -122,7 +122,7 @@ struct InstanceDirectory {
     func remove() { _ = try? removeTree(path) }
 
     /// Removes the directories of killed launchers.
-    static func removeAbandoned(_ paths: MeshPaths) {
+    static func removeAbandonedDirectories(in paths: MeshPaths) {
         guard let gate = try? lockInstancesDirectory(paths) else { return }
         defer { close(gate) }
         for name in FileBytes.entryNames(inDirectory: paths.instancesDirectory) {

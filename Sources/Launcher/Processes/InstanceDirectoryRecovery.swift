@@ -19,7 +19,7 @@ struct InstanceDirectoryRecovery {
     /// Schedules a check if `signal` is a notification about the instance directory. Returns false for any other signal.
     mutating func handleSignal(_ signal: mesh_signal) -> Bool {
         guard notice.isDirectoryNotification(signal) else { return false }
-        scheduleCheck()
+        scheduleDirectoryCheck()
         return true
     }
 
@@ -30,7 +30,7 @@ struct InstanceDirectoryRecovery {
         signal(notice.signal, SIG_IGN)
     }
 
-    mutating func scheduleCheck() {
+    mutating func scheduleDirectoryCheck() {
         next = next ?? MonotonicTime.current().nanoseconds &+ InstanceDirectoryRecovery.delay
     }
 
@@ -49,8 +49,8 @@ struct InstanceDirectoryRecovery {
         guard !directory.isComplete else { return nil }
         do throws(LaunchFailure) {
             try LaunchPreparation.makeDirectories(plan.paths, plan.account)
-            _ = try? SystemNode.selectNode(plan.paths, plan.account)
-            let renewed: InstanceDirectory = try directory.recreated(plan)
+            _ = try? SystemWideNode.switchToSystemOrUserNode(userPaths: plan.paths, account: plan.account)
+            let renewed: InstanceDirectory = try directory.deleteAndRecreate(plan)
             notice.watchDirectory(at: renewed.path, for: .deleted)
             hasFailed = false
             return renewed

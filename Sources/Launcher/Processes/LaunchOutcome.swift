@@ -11,7 +11,7 @@ enum LaunchOutcome {
 
 extension LaunchFailure {
     /// Creates the error for a program whose exec failed with the errno `code`.
-    init(executing command: SystemText, code: Int32) {
+    init(executing command: OSString, code: Int32) {
         self.init(
             "cannot execute \(command): \(errorTextWithSecurityHint(code))",
             fix: code == ENOENT

@@ -15,12 +15,12 @@ extension LaunchSupervisor {
             // program.
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
             if recovery.handleSignal(signal) { continue }
-            switch SignalAction(signal: signal.number, code: signal.code) {
+            switch LauncherSignalAction(signal: signal.number, code: signal.code) {
             case .reap: reapChildren()
             case _
             where isRunning && plan.configuration.isBeside && [SIGTERM, SIGINT].contains(signal.number):
                 if leaveDeadline == nil { beginGracefulStop() } else { finishGracefulStop() }
-            case _ where !isRunning || plan.configuration.isGateway: applyDefaultAction(signal.number)
+            case _ where !isRunning || plan.configuration.isGateway: applyDefaultSignalAction(signal.number)
             case _
             where signal.number == SIGTERM && signal.code == -1
                 && signal.value == LaunchProtocolVersion.leaveValue:
@@ -43,7 +43,7 @@ extension LaunchSupervisor {
         let timeout: MonotonicTime.Duration =
             plan.configuration.isBeside ? StandaloneSidecarMode.drainTimeout : Limits.leavingDuration
         leaveDeadline = MonotonicTime.current().nanoseconds &+ timeout.nanoseconds
-        if !sidecar.announceShutdown() { finishGracefulStop() }
+        if !sidecar.announceShutdownToClients() { finishGracefulStop() }
     }
 
     func finishGracefulStop() {
@@ -52,7 +52,7 @@ extension LaunchSupervisor {
         if plan.configuration.isBeside {
             stopGateway()
         } else if group != nil {
-            group?.forwardSignal(SIGTERM, isLast: true)
+            group?.forwardSignal(SIGTERM, preventsFurtherStarts: true)
         } else {
             sendToInit(.forward(signal: SIGTERM, value: nil))
         }
@@ -63,19 +63,19 @@ extension LaunchSupervisor {
     }
 
     /// Forwards a signal to all programs. They run in separate sessions, so the terminal's signals don't reach them directly.
-    private func forwardToPrograms(_ signal: mesh_signal, _ route: SignalAction) {
+    private func forwardToPrograms(_ signal: mesh_signal, _ route: LauncherSignalAction) {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
         // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.
         let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
-        group?.forwardSignal(signal.number, isLast: isLast)
+        group?.forwardSignal(signal.number, preventsFurtherStarts: isLast)
     }
 
     /// Applies a signal's default action to the launcher while there is no program to receive it.
-    private func applyDefaultAction(_ signal: Int32) {
+    private func applyDefaultSignalAction(_ signal: Int32) {
         guard outcome == nil, !signals.ignores(signal) else { return }
-        if SignalAction.terminatesByDefault(signal) {
+        if LauncherSignalAction.terminatesByDefault(signal) {
             outcome = .signal(signal)
-        } else if SignalAction.stopsByDefault(signal) {
+        } else if LauncherSignalAction.stopsByDefault(signal) {
             JobControl.suspendLauncher(with: signal, untilReadable: initChannel)
         }
     }

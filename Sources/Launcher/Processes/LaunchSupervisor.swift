@@ -35,13 +35,13 @@ final class LaunchSupervisor {
     private(set) var initChannel: Int32
     private(set) var startPipe: Int32
     private var notify: SystemdNotifyRelay?
-    private(set) var docker: DockerSocket?
+    private(set) var docker: EmulatedDockerSocket?
     var refusals: RefusedConnectionReporter
-    private var log: OutputLog?
+    private var log: ProgramOutputLogger?
     /// The programs of a multi-program workload, once it is running; otherwise nil.
-    var group: ProgramGroup?
+    var group: MultiProgramRunner?
 
-    private var ports: GatewayPorts
+    private var ports: GatewayHostSockets
     /// The deadline of a graceful stop, in nanoseconds. At the deadline, the program gets its stop signal even if the sidecar is
     /// still notifying the workload's clients.
     var leaveDeadline: UInt64?
@@ -60,19 +60,19 @@ final class LaunchSupervisor {
     /// When startup times out, in nanoseconds; nil while waiting indefinitely for volumes.
     private var startDeadline: UInt64?
     private var lateStart = SlowStartDiagnosis()
-    /// When `cleanUpAfterStart` is due, in nanoseconds; nil before the program starts and after the cleanup has run.
+    /// When `runPostStartupCleanup` is due, in nanoseconds; nil before the program starts and after the cleanup has run.
     private var cleanupAt: UInt64?
     /// Watches the runner. Set only for a managed workload, once it is running.
     private var runner: RunnerWatchdog?
-    var lease = LeaseKillTimer()
+    var lease = LeaseExpiryKillTimer()
     private(set) var guest: GuestCertificateRenewer?
-    private var calls = PendingConnectionExitDelay()
-    /// The delay before `cleanUpAfterStart`, in nanoseconds, so that it doesn't compete with the program's startup for CPU.
+    private var calls = ExitDelayForPendingConnections()
+    /// The delay before `runPostStartupCleanup`, in nanoseconds, so that it doesn't compete with the program's startup for CPU.
     private static let cleanupDelay: UInt64 = 1_000_000_000
 
     init(
-        _ handles: LaunchHandles, plan: LaunchPlan, signals: InheritedSignals, directory: InstanceDirectory,
-        sidecar: SidecarSupervisor, log: OutputLog?
+        _ handles: LaunchChannels, plan: LaunchPlan, signals: InheritedSignals, directory: InstanceDirectory,
+        sidecar: SidecarSupervisor, log: ProgramOutputLogger?
     ) {
         self.plan = plan
         self.log = log
@@ -86,17 +86,19 @@ final class LaunchSupervisor {
         notify = handles.notify
         docker = handles.docker
         self.sidecar = sidecar
-        ports = GatewayPorts(plan)
+        ports = GatewayHostSockets(plan)
         guest = plan.guest
         refusals = RefusedConnectionReporter(plan)
         startDeadline = MonotonicTime.current().nanoseconds &+ LaunchSupervisor.startTimeout
-        for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
+        for descriptor in [builderChannel, initChannel] { FileDescriptorCleanup.makeNonBlocking(descriptor) }
     }
 
     func run() -> LaunchOutcome {
         var polled = [Poll.Source](repeating: .input(-1), count: 11)
         while true {
-            if let outcome, !isRunning || calls.canExit(sidecar, at: MonotonicTime.current().nanoseconds) {
+            if let outcome,
+                !isRunning || calls.canLauncherExit(sidecar: sidecar, at: MonotonicTime.current().nanoseconds)
+            {
                 return outcome
             }
             polled[0].descriptor = signalDescriptor
@@ -114,18 +116,18 @@ final class LaunchSupervisor {
             if let group {
                 polled.replaceSubrange(11..., with: group.descriptors.map(Poll.Source.input))
             }
-            MemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
+            IdleMemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
             // Messages are read before signals, because a child reports its error before it exits.
             if polled[1].isReady { readBuilderReports() }
             if polled[2].isReady { readInitReports() }
             if polled[3].isReady { readSidecarMessages() }
             if polled[4].isReady { notify?.forwardPendingMessages() }
-            if polled[5].isReady { log?.readStream(0) }
-            if polled[6].isReady { log?.readStream(1) }
-            if polled[7].isReady { acceptExecClients() }
+            if polled[5].isReady { log?.copyPipeOutputToLog(streamIndex: 0) }
+            if polled[6].isReady { log?.copyPipeOutputToLog(streamIndex: 1) }
+            if polled[7].isReady { acceptAndPassExecClientsToInit() }
             if polled[8].isReady { runner?.handleRunnerExit(at: MonotonicTime.current().nanoseconds) }
-            if polled[9].isReady, !ports.receiveForwardedSockets(for: sidecar) { stopGateway() }
-            if polled[10].isReady { docker?.startServer() }
+            if polled[9].isReady, !ports.passForwardCommandSockets(to: sidecar) { stopGateway() }
+            if polled[10].isReady { docker?.spawnAPIServer() }
             for entry in polled[11...] where entry.isReady { group?.handleReadable(entry.descriptor) }
             if polled[0].isReady { handleSignals() }
             handleTimers()
@@ -153,13 +155,13 @@ final class LaunchSupervisor {
             if let startDeadline, now >= startDeadline, outcome == nil { handleStartupTimeout() }
             return
         }
-        lease?.refreshDeadline(at: now)
+        lease?.refreshDeadlineAndCheckLease(at: now)
         // Errors are ignored here, because a failed restart is retried after a backoff.
         try? sidecar.handleTimers(at: now, launcher: launcher)
-        if let due = cleanupAt, now >= due { cleanUpAfterStart() }
+        if let due = cleanupAt, now >= due { runPostStartupCleanup() }
         if let due = leaveDeadline, now >= due { finishGracefulStop() }
-        if let due = recovery.next, now >= due { recoverInstanceDirectory() }
-        runner?.restartIfNeeded(at: now)
+        if let due = recovery.next, now >= due { recreateInstanceFilesIfMissing() }
+        runner?.restartRunnerIfNeeded(at: now)
         guest?.renewIfDue(at: now)
         group?.performDueActions()
         if let status = group?.outcome, outcome == nil {
@@ -181,7 +183,7 @@ final class LaunchSupervisor {
     }
 
     /// Recreates the instance's files if they were removed.
-    private func recoverInstanceDirectory() {
+    private func recreateInstanceFilesIfMissing() {
         guard let renewed = recovery.recreateIfIncomplete(directory, plan) else { return }
         directory = renewed
         if let previous = notify, let new = plan.notify.flatMap({ try? SystemdNotifyRelay($0) }) {
@@ -189,8 +191,8 @@ final class LaunchSupervisor {
             close(previous.socket)
             notify = new
         }
-        ports.rewriteBindResults()
-        sidecar.requestFileRewrite()
+        ports.rewriteBindResultsFile()
+        sidecar.askSidecarToRecreateInstanceFiles()
         sendToInit(.followHost)
     }
 
@@ -198,31 +200,32 @@ final class LaunchSupervisor {
 
     private func readBuilderReports() {
         while builderChannel >= 0 {
-            switch Packet.receive(from: builderChannel) {
+            switch UnixSocketPacket.receive(from: builderChannel) {
             case .nothing: return
             case .end:
                 close(builderChannel)
                 builderChannel = -1
-            case .packet(let packet): handle(NamespaceBuilderMessage(packet.bytes), packet.descriptors)
+            case .packet(let packet):
+                handleBuilderMessage(BuilderToLauncherMessage(packet.bytes), descriptors: packet.descriptors)
             }
         }
     }
 
-    private func handle(_ report: NamespaceBuilderMessage?, _ descriptors: [Int32]) {
+    private func handleBuilderMessage(_ report: BuilderToLauncherMessage?, descriptors: [Int32]) {
         switch report {
         case .network(let network):
             guard !descriptors.isEmpty else { return }
             hasNetwork = true
-            sidecar.setNetwork(network, descriptors: descriptors)
+            sidecar.storeAndSendNetworkSetup(network, descriptors: descriptors)
             if !network.hasTAP, !plan.configuration.egress.isEmpty {
                 StandardStreams.printError(
                     "warning: egress is unreachable without /dev/net/tun; "
                         + HostPlatform.current.adviceForTUN)
             }
         case .dials:
-            if let socket = descriptors.first { sidecar.setConnectAttemptQueue(socket) }
+            if let socket = descriptors.first { sidecar.setConnectAttemptQueue(netlinkSocket: socket) }
         case .packets:
-            if let socket = descriptors.first { sidecar.setPacketQueue(socket) }
+            if let socket = descriptors.first { sidecar.setPacketQueue(netlinkSocket: socket) }
         case .initial(let process):
             initProcess = process
             if let status = unknownChildren.removeValue(forKey: process) { handleInitExit(status) }
@@ -234,18 +237,18 @@ final class LaunchSupervisor {
 
     private func readInitReports() {
         while initChannel >= 0 {
-            switch Packet.receive(from: initChannel) {
+            switch UnixSocketPacket.receive(from: initChannel) {
             case .nothing: return
             case .end:
                 // Init is exiting. The outcome is set when it is reaped.
                 close(initChannel)
                 initChannel = -1
-            case .packet(let packet): handle(InitMessage(packet.bytes), from: packet.sender)
+            case .packet(let packet): handle(InitToLauncherMessage(packet.bytes), from: packet.sender)
             }
         }
     }
 
-    private func handle(_ report: InitMessage?, from sender: pid_t) {
+    private func handle(_ report: InitToLauncherMessage?, from sender: pid_t) {
         switch report {
         case .prepared:
             workload = sender
@@ -260,7 +263,7 @@ final class LaunchSupervisor {
 
     private func readSidecarMessages() {
         while sidecar.control >= 0 {
-            switch Packet.receive(from: sidecar.control) {
+            switch UnixSocketPacket.receive(from: sidecar.control) {
             case .nothing: return
             case .end: sidecar.closeControlSocket()
             case .packet(let packet):
@@ -273,34 +276,39 @@ final class LaunchSupervisor {
     private func handle(_ message: SidecarMessage?, _ descriptors: [Int32]) {
         switch message {
         case .ready:
-            sidecar.markReady(at: MonotonicTime.current().nanoseconds)
+            sidecar.markSidecarReady(at: MonotonicTime.current().nanoseconds)
             startWorkloadIfReady()
         case .failed(let reason): if !isRunning { failLaunch(reason, fix: "") }
-        case .needsNode: startNode()
-        case .startStack: sidecar.startChildProcess(.stack, descriptors, launcher: launcher)
+        case .needsNode: startNodeForSidecar()
+        case .startStack:
+            sidecar.startChildRequestedBySidecar(.stack, descriptors: descriptors, launcherPID: launcher)
         case .endStack: sidecar.children.killAll(.stack)
-        case .startScripts: sidecar.startChildProcess(.scripts, descriptors, launcher: launcher)
+        case .startScripts:
+            sidecar.startChildRequestedBySidecar(.scripts, descriptors: descriptors, launcherPID: launcher)
         case .endScripts: sidecar.children.killAll(.scripts)
-        case .startState: sidecar.startChildProcess(.state, descriptors, launcher: launcher)
+        case .startState:
+            sidecar.startChildRequestedBySidecar(.state, descriptors: descriptors, launcherPID: launcher)
         case .endState: sidecar.children.killAll(.state)
-        case .startHTTP: sidecar.startChildProcess(.http, descriptors, launcher: launcher)
-        case .refused(let what): refusals.report(what)
-        case .speaks(let version): sidecar.setProtocolLevel(version)
-        case .keep(let name): sidecar.retainSocket(name, descriptors)
-        case .release(let name): sidecar.releaseSocket(name)
-        case .goOn(let dial): sidecar.resumeConnectAttempt(dial)
-        case .verdict(let packet, let passes): sidecar.setPacketVerdict(packet, passes: passes)
+        case .startHTTP:
+            sidecar.startChildRequestedBySidecar(.http, descriptors: descriptors, launcherPID: launcher)
+        case .refused(let what): refusals.reportRefusal(what)
+        case .speaks(let version): sidecar.handleSidecarProtocolLevel(version)
+        case .keep(let name): sidecar.retainSocketAcrossRestarts(name, descriptors)
+        case .release(let name): sidecar.releaseRetainedSocket(name)
+        case .goOn(let dial): sidecar.releaseQueuedConnectAttempt(dial)
+        case .verdict(let packet, let passes): sidecar.passOrDropQueuedPacket(packet, passes: passes)
         case .left: finishGracefulStop()
         case .openPort(let line):
             if plan.configuration.isGateway || plan.configuration.workload == .sites {
-                ports.sendSocket(for: line, to: sidecar)
+                ports.sendPublishedPortSocket(for: line, to: sidecar)
             }
         // If a `publish` entry changed, stop the old gateways (the sidecars that serve published ports). An old gateway gets no
         // config updates, and might serve clients that the new config rejects.
-        case .keepPorts(let lines): if ports.closeAllExcept(lines) { sidecar.stopOldGateways() }
+        case .keepPorts(let lines):
+            if ports.closeSockets(except: lines) { sidecar.stopReplacedGatewaySidecars() }
         case .handsOver:
-            if isRunning { sidecar.startGatewayHandover(at: MonotonicTime.current().nanoseconds) }
-        case .clientRefused: ports.reportUnservedClient()
+            if isRunning { sidecar.beginReplacingGatewaySidecar(at: MonotonicTime.current().nanoseconds) }
+        case .clientRefused: ports.notifyForwarderOfUnservedClient()
         case .draining, .undelivered, .unknown, nil: return
         }
     }
@@ -308,10 +316,10 @@ final class LaunchSupervisor {
     /// Flushes the logs and records the outcome. Call after all of the workload's processes have exited.
     ///
     /// - Returns: a message if the memory limit has caused a process to be killed.
-    func finishLog(_ outcome: LaunchOutcome) -> String? {
+    func flushLogsAndRecordOutcome(_ outcome: LaunchOutcome) -> String? {
         group?.drainLogs()
         let exceeded = plan.limited?.takeOOMKillMessage()
-        log?.logOutcome(outcome, exceeded)
+        log?.logLaunchOutcome(outcome, reason: exceeded)
         return exceeded
     }
 
@@ -321,16 +329,16 @@ final class LaunchSupervisor {
         close(directory.orders.listener)
         guard !plan.configuration.isGateway else { return }
         for socket in plan.published { close(socket) }
-        _ = ports.closeAllExcept([])
+        _ = ports.closeSockets(except: [])
     }
 
-    private func startNode() {
+    private func startNodeForSidecar() {
         // Check this instance's directory too. A node exits when the node's directory is deleted, and the same cleanup may have
         // deleted the instance's.
-        if isRunning { recovery.scheduleCheck() }
+        if isRunning { recovery.scheduleDirectoryCheck() }
         nodeRequests += 1
         do throws(LaunchFailure) {
-            try NodeStarter.startForSidecar(
+            try NodeStarter.startOnSidecarRequest(
                 plan.paths, throwsLastError: !isRunning && nodeRequests > Limits.nodeStartsMaximum)
         } catch {
             // Once the program is running, the error is ignored, because the sidecar asks again.
@@ -342,17 +350,17 @@ final class LaunchSupervisor {
         guard !isRunning, outcome == nil, sidecar.isReady,
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
-        guard lease?.refreshDeadline(at: MonotonicTime.current().nanoseconds) != false else {
+        guard lease?.refreshDeadlineAndCheckLease(at: MonotonicTime.current().nanoseconds) != false else {
             return failLaunch("this host doesn't hold the lease to run the service", fix: "see mesh ps")
         }
         isRunning = true
         if plan.configuration.isGateway {
-            ports.reportUnservedClient()
+            ports.notifyForwarderOfUnservedClient()
         } else {
             _ = write(startPipe, [1], 1)
             close(startPipe)
             startPipe = -1
-            if !plan.configuration.programs.isEmpty { group = ProgramGroup(plan, channel: initChannel) }
+            if !plan.configuration.programs.isEmpty { group = MultiProgramRunner(plan, channel: initChannel) }
             sidecar.handleWorkloadStart(workload)
         }
         cleanupAt = MonotonicTime.current().nanoseconds &+ LaunchSupervisor.cleanupDelay
@@ -360,27 +368,28 @@ final class LaunchSupervisor {
     }
 
     /// Removes files left by killed launchers, and releases memory that was needed only for startup.
-    func cleanUpAfterStart(isExiting: Bool = false) {
+    func runPostStartupCleanup(isExiting: Bool = false) {
         guard cleanupAt != nil else { return }
         cleanupAt = nil
-        InstanceDirectory.removeAbandoned(plan.paths)
-        RunViewStore.removeAbandonedViews()
+        InstanceDirectory.removeAbandonedDirectories(in: plan.paths)
+        RunViewBackingDirectory.removeAbandonedViews()
         guard !isExiting else { return }
-        recoverInstanceDirectory()
+        recreateInstanceFilesIfMissing()
         mesh_release_start_memory()
     }
 
     // MARK: Children
 
-    func sendToInit(_ order: InitCommand) {
-        if initChannel >= 0 { Packet.send(order.encoded(), to: initChannel) }
+    func sendToInit(_ order: LauncherToInitCommand) {
+        if initChannel >= 0 { UnixSocketPacket.send(order.encoded(), to: initChannel) }
     }
 
     /// Accepts clients that request additional programs, and passes their connections to init.
-    private func acceptExecClients() {
+    private func acceptAndPassExecClientsToInit() {
         while let connection = directory.orders.accept() {
             if initChannel >= 0 {
-                Packet.send(InitCommand.serve.encoded(), descriptors: [connection], to: initChannel)
+                UnixSocketPacket.send(
+                    LauncherToInitCommand.serve.encoded(), descriptors: [connection], to: initChannel)
             }
             close(connection)
         }
@@ -416,7 +425,7 @@ final class LaunchSupervisor {
     }
 
     private func handleSidecarExit(_ status: Int32) {
-        sidecar.handleExit(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
+        sidecar.resetAndScheduleRestart(at: MonotonicTime.current().nanoseconds, isClean: status == 0)
         if plan.configuration.isBeside { finishGracefulStop() }
         guard !isRunning else { return }
         failLaunch(

@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 /// A message to the launcher from the builder, the short-lived process that creates the network namespaces.
-enum NamespaceBuilderMessage: Equatable {
+enum BuilderToLauncherMessage: Equatable {
     /// The network namespaces are ready. The message carries descriptors for the workload's namespace, the mesh-side namespace
     /// (only with the `veth` datapath) and the TAP device (if any).
     case network(SidecarNetworkSetup)
@@ -17,7 +17,7 @@ enum NamespaceBuilderMessage: Equatable {
 }
 
 /// A message to the launcher from init, or from the workload's process before its exec.
-enum InitMessage: Equatable {
+enum InitToLauncherMessage: Equatable {
     /// The workload's process is ready to exec. The process sends this message itself, so that the kernel reports the process's
     /// PID to the launcher.
     case prepared
@@ -29,7 +29,7 @@ enum InitMessage: Equatable {
 }
 
 /// A command from the launcher to init.
-enum InitCommand: Equatable {
+enum LauncherToInitCommand: Equatable {
     /// Forward a signal that the launcher received. `value` is set if the signal was sent with sigqueue(3).
     case forward(signal: Int32, value: Int64?)
     /// The terminal has hung up, and only the launcher received the signal, because it is the session leader.
@@ -40,7 +40,7 @@ enum InitCommand: Equatable {
     case followHost
 }
 
-extension NamespaceBuilderMessage {
+extension BuilderToLauncherMessage {
     func encoded() -> [UInt8] {
         switch self {
         case .network(let network):
@@ -73,7 +73,7 @@ extension NamespaceBuilderMessage {
     }
 }
 
-extension InitMessage {
+extension InitToLauncherMessage {
     func encoded() -> [UInt8] {
         switch self {
         case .prepared: CBOR.array([.unsigned(1)]).encoded()
@@ -101,7 +101,7 @@ extension InitMessage {
     }
 }
 
-extension InitCommand {
+extension LauncherToInitCommand {
     func encoded() -> [UInt8] {
         switch self {
         case .forward(let signal, let value):

@@ -26,30 +26,34 @@ enum NodeStarter {
     static func ensureRunning(_ paths: MeshPaths, programs: ExecutableLocator, mayReplace: Bool = false)
         throws(LaunchFailure)
     {
-        if let node = listenerPID(paths.topicsSocket) {
-            guard mayReplace, hasWorseResourceLimits(node), !SystemNode.isSelected(paths),
+        if let node = pidOfListeningProcess(socketPath: paths.topicsSocket) {
+            guard mayReplace, couldImproveResourceLimits(ofNode: node), !SystemWideNode.isUsed(by: paths),
                 !NodeSystemdUnit.isAvailable,
-                tryCountNodeReplacement(paths)
+                recordReplacementIfUnderLimit(paths)
             else { return }
             stopNode(node, paths)
         }
         // Don't start the system-wide node, because systemd restarts it.
-        if SystemNode.isSelected(paths) { return }
-        try requireWritable(paths.state, "state", "MESH_STATE_DIR")
-        try requireWritable(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
+        if SystemWideNode.isUsed(by: paths) { return }
+        try requireWritableDirectory(paths.state, description: "state", overrideVariable: "MESH_STATE_DIR")
+        try requireWritableDirectory(
+            paths.runtime, description: "runtime", overrideVariable: "MESH_RUNTIME_DIR")
         if NodeSystemdUnit.start() { return }
         let errorOutput = open(
-            errorFile(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+            startupErrorFilePath(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW,
+            0o600)
         defer { if errorOutput >= 0 { close(errorOutput) } }
-        try Spawn.startDaemon(
-            [try programs.meshExecutablePath("mesh-node")], errorOutput: errorOutput < 0 ? nil : errorOutput,
+        try ProgramSpawner.startDetachedDaemon(
+            arguments: [try programs.meshExecutablePath("mesh-node")],
+            errorOutput: errorOutput < 0 ? nil : errorOutput,
             limits: wanted)
     }
 
     /// Starts the node when a sidecar reports that none is running. Does nothing for the system-wide node, which only root can start.
     ///
     /// - Parameter givesUp: whether to throw the last node's error, if it left one, instead of retrying.
-    static func startForSidecar(_ paths: MeshPaths, throwsLastError givesUp: Bool) throws(LaunchFailure) {
+    static func startOnSidecarRequest(_ paths: MeshPaths, throwsLastError givesUp: Bool) throws(LaunchFailure)
+    {
         var status = stat()
         guard lstat(paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else { return }
         if givesUp, let reason = lastStartupError(paths) { throw LaunchFailure(reason, fix: "") }
@@ -69,18 +73,20 @@ enum NodeStarter {
 
     /// Returns the last error that a node printed before its log was open, or nil if there is none or a node is running.
     static func lastStartupError(_ paths: MeshPaths) -> String? {
-        guard listenerPID(paths.topicsSocket) == nil,
-            let text = FileBytes.read(errorFile(paths), limit: Limits.logLineBytesMaximum)
+        guard pidOfListeningProcess(socketPath: paths.topicsSocket) == nil,
+            let text = FileBytes.read(startupErrorFilePath(paths), limit: Limits.logLineBytesMaximum)
         else { return nil }
         let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
         return lines.last.map(String.init)
     }
 
-    private static func errorFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
+    private static func startupErrorFilePath(_ paths: MeshPaths) -> String {
+        paths.runtime + "/node.complaint"
+    }
 
     /// Returns the PID of the process that listens on the socket at `path`. Returns 0 if the listener belongs to another user or
     /// its PID is unknown, and nil if connecting fails.
-    static func listenerPID(_ path: String) -> pid_t? {
+    static func pidOfListeningProcess(socketPath path: String) -> pid_t? {
         // EAGAIN means that a process is listening, but its backlog is full.
         guard let socket = Socket.makeConnected(to: path, isBlocking: false) else {
             return errno == EAGAIN ? 0 : nil
@@ -91,8 +97,8 @@ enum NodeStarter {
     }
 
     /// Throws if `directory` isn't writable. Without this check, the node would fail with no way to log the error.
-    private static func requireWritable(
-        _ directory: String, _ what: String, _ variable: String
+    private static func requireWritableDirectory(
+        _ directory: String, description what: String, overrideVariable variable: String
     ) throws(LaunchFailure) {
         guard access(directory, W_OK) != 0 else { return }
         throw LaunchFailure(
@@ -110,7 +116,7 @@ extension NodeStarter {
         processor_seconds: .max, processes: .max, nice: 0)
 
     /// Whether this process could give a node better limits or priority than the running one has.
-    private static func hasWorseResourceLimits(_ node: pid_t) -> Bool {
+    private static func couldImproveResourceLimits(ofNode node: pid_t) -> Bool {
         var own = mesh_standing()
         var its = mesh_standing()
         guard node > 1, mesh_read_standing(node, &its) == 0, mesh_read_standing(getpid(), &own) == 0 else {
@@ -130,7 +136,7 @@ extension NodeStarter {
     /// otherwise keep replacing the node if each has a different resource limit that is higher.
     ///
     /// - Returns: false if there have been too many recent replacements, or the count can't be updated.
-    private static func tryCountNodeReplacement(_ paths: MeshPaths) -> Bool {
+    private static func recordReplacementIfUnderLimit(_ paths: MeshPaths) -> Bool {
         let file: Int32 = open(
             paths.runtime + "/node.replaced", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return false }
@@ -146,7 +152,8 @@ extension NodeStarter {
     /// Stops the node, as `mesh node stop` does. Running workloads are unaffected, and launches in progress use the next node.
     private static func stopNode(_ node: pid_t, _ paths: MeshPaths) {
         guard kill(node, SIGTERM) == 0 else { return }
-        for _ in 0..<Limits.nodeEndMilliseconds where listenerPID(paths.topicsSocket) == node {
+        for _ in 0..<Limits.nodeEndMilliseconds
+        where pidOfListeningProcess(socketPath: paths.topicsSocket) == node {
             usleep(1_000)
         }
     }

@@ -14,32 +14,36 @@ enum NodeSystemdUnit {
         let account: UnixAccount = .current()
         let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }
         return ["MESH_LEAF_SECONDS", MeshProcessEnvironment.moreName].allSatisfy {
-            Directories.environmentVariable($0) == nil
+            MeshDirectorySetup.environmentVariable($0) == nil
         }
-            && Directories.paths(for: account)
-                == Directories.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
+            && MeshDirectorySetup.paths(for: account)
+                == MeshDirectorySetup.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
     }
 
     /// Whether the unit is installed and can serve this launch, and systemd is running.
     static var isAvailable: Bool {
         let isRoot: Bool = geteuid() == 0
-        let session: String = Directories.environmentVariable("XDG_RUNTIME_DIR") ?? ""
+        let session: String = MeshDirectorySetup.environmentVariable("XDG_RUNTIME_DIR") ?? ""
         return canServeThisLaunch
-            && Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private")
-            && unitDirectories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
+            && MeshDirectorySetup.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private")
+            && unitDirectories(isRoot ? "system" : "user").contains {
+                MeshDirectorySetup.exists("\($0)/\(name)")
+            }
     }
 
     /// Asks systemd to start the node. Returns false if the unit is unavailable or didn't start; the node must then be started
     /// directly.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
-        guard isAvailable, case .found(let systemctl) = ExecutableLocator.search(SystemText("systemctl"))
+        guard isAvailable, case .found(let systemctl) = ExecutableLocator.search(OSString("systemctl"))
         else {
             return false
         }
         var output: [UInt8] = []
         let words = [systemctl.description] + (isRoot ? [] : ["--user"]) + ["start", name]
-        guard let status = try? Spawn.run(words, isSilent: true, output: &output) else { return false }
+        guard let status = try? ProgramSpawner.run(words, isSilent: true, output: &output) else {
+            return false
+        }
         return WaitStatus(raw: status) == .exited(code: 0)
     }
 

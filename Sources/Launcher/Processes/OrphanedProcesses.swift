@@ -31,7 +31,7 @@ struct OrphanedProcesses {
 
     /// Records whether the program started as one of the `helpers` daemons and then executed another command, as `ssh-agent
     /// COMMAND` does. Must be called before `process` is reaped.
-    mutating func detectWrapperCommand(of process: pid_t) {
+    mutating func recordWhetherProgramIsWrapper(process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program),
             let name = FileBytes.readText("/proc/\(process)/comm")
         else {
@@ -43,19 +43,19 @@ struct OrphanedProcesses {
     /// Prints which processes will be killed, and how to keep them running. Called by init, whose /proc lists the workload's processes.
     ///
     /// - Parameter sessions: the sessions of separately started programs, which are ignored.
-    func printWarning(ignoringSessions sessions: Set<pid_t>) {
-        var processes = excludingHelperDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
+    func warnAboutRemainingProcesses(ignoringSessions sessions: Set<pid_t>) {
+        var processes = excludingOnDemandDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
         var quiet = 0
         for _ in 0..<OrphanedProcesses.grace.most
         where !processes.isEmpty && quiet < OrphanedProcesses.grace.quiet {
             usleep(OrphanedProcesses.grace.pause)
-            processes = excludingHelperDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
+            processes = excludingOnDemandDaemons(OrphanedProcesses.liveProcesses(ignoringSessions: sessions))
             quiet = processes.contains(where: \.isBusy) ? 0 : quiet + 1
         }
         if let text = warningText(processes) { StandardStreams.printError(text) }
     }
 
-    func excludingHelperDaemons(_ processes: [Process]) -> [Process] {
+    func excludingOnDemandDaemons(_ processes: [Process]) -> [Process] {
         processes.filter { !OrphanedProcesses.helpers.contains($0.name) || $0.name == program && !isWrapper }
     }
 
@@ -65,7 +65,7 @@ struct OrphanedProcesses {
         let names = Set(processes.map(\.name)).sorted().prefix(5).joined(separator: ", ")
         return
             "killed \(count) that \(program) left behind (\(names)): a workload stops when its "
-            + "main process exits; \(foregroundAdvice(processes))"
+            + "main process exits; \(adviceToKeepRunning(processes))"
     }
 
     /// The warning for a service that ran as PID 1 and exited successfully right after starting.
@@ -76,7 +76,7 @@ struct OrphanedProcesses {
     }
 
     /// Returns advice on keeping `processes` running. A shell's background job isn't a daemon, so a foreground option wouldn't help it.
-    private func foregroundAdvice(_ processes: [Process]) -> String {
+    private func adviceToKeepRunning(_ processes: [Process]) -> String {
         let daemons = processes.filter {
             $0.isDetached || $0.name == program && OrphanedProcesses.foreground[program] != nil
         }

@@ -33,26 +33,29 @@ struct PID1SignalEmulator {
     ///
     /// - Returns: false if the signal should be delivered to the program instead.
     @discardableResult
-    mutating func takeDefaultAction(of signal: Int32) -> Bool {
-        let ends: Bool = SignalAction.terminatesByDefault(signal) && ![0, SIGKILL, SIGSTOP].contains(signal)
-        guard ends || SignalAction.stopsByDefault(signal), isUnhandled(signal) else { return false }
+    mutating func emulateDefaultActionIfUnhandled(for signal: Int32) -> Bool {
+        let ends: Bool =
+            LauncherSignalAction.terminatesByDefault(signal) && ![0, SIGKILL, SIGSTOP].contains(signal)
+        guard ends || LauncherSignalAction.stopsByDefault(signal), isNeitherHandledNorAwaited(signal) else {
+            return false
+        }
         if ends { fatalSignal = fatalSignal ?? signal }
         kill(process, ends ? SIGKILL : SIGSTOP)
         return true
     }
 
     /// Returns the wait status that the program would have had if it weren't PID 1.
-    func adjustedWaitStatus(_ waitStatus: Int32) -> Int32 {
+    func waitStatusWithOriginalSignal(_ waitStatus: Int32) -> Int32 {
         WaitStatus(raw: waitStatus) == .killed(signal: SIGKILL) ? fatalSignal ?? waitStatus : waitStatus
     }
 
     /// Returns whether the program neither handles nor waits for `signal`. A shell blocks all signals while it forks, so a
     /// blocked signal counts as awaited only if the program keeps sleeping.
-    private func isUnhandled(_ signal: Int32) -> Bool {
+    private func isNeitherHandledNorAwaited(_ signal: Int32) -> Bool {
         var sleeps = 0
         for _ in 0..<PID1SignalEmulator.readingsMaximum where sleeps < PID1SignalEmulator.sleepsMinimum {
             guard let masks = readSignalMasks(), !masks.handles(signal) else { return false }
-            if !masks.blocks(signal), masks.isStopped || isUnhandledWhenStopped(signal) { return true }
+            if !masks.blocks(signal), masks.isStopped || stopAndCheckIfUnhandled(signal) { return true }
             if masks.isSleeping { sleeps += 1 }
             usleep(PID1SignalEmulator.pauseMicroseconds)
         }
@@ -62,7 +65,7 @@ struct PID1SignalEmulator {
     /// Stops the program with SIGSTOP, and returns whether `signal` is still neither handled nor blocked. While a program such as
     /// tini waits in sigtimedwait(2), its signal masks look empty; stopping interrupts that call. The program is resumed unless
     /// the result is true.
-    private func isUnhandledWhenStopped(_ signal: Int32) -> Bool {
+    private func stopAndCheckIfUnhandled(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
         for _ in 0..<PID1SignalEmulator.stopReadingsMaximum {
             guard let masks = readSignalMasks() else { break }

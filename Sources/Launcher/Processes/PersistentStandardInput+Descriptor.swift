@@ -10,7 +10,7 @@ extension PersistentStandardInput {
     /// - Parameter program: the program's name, or empty in a single-program workload.
     /// - Returns: nil if no such input is requested.
     static func openStandardInput(forProgram program: String) throws(LaunchFailure) -> Int32? {
-        switch Directories.environmentVariable(variableName).flatMap({
+        switch MeshDirectorySetup.environmentVariable(variableName).flatMap({
             PersistentStandardInput(of: program, in: $0)
         })
         {

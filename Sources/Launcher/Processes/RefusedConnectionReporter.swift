@@ -25,7 +25,7 @@ struct RefusedConnectionReporter {
 
     /// Records a refusal. On a terminal, also prints each distinct refusal once, up to a limit: immediately, or at exit if the
     /// program has taken over the terminal.
-    mutating func report(_ what: String) {
+    mutating func reportRefusal(_ what: String) {
         appendToHistory(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
             return
@@ -50,7 +50,7 @@ struct RefusedConnectionReporter {
             to: file)
     }
 
-    func printDeferred() { for what in kept { StandardStreams.printError(what) } }
+    func printDeferredRefusals() { for what in kept { StandardStreams.printError(what) } }
 
     /// Whether the terminal is in canonical (line) mode and can be written without blocking the launcher.
     private static var canPrintNow: Bool {

@@ -14,7 +14,7 @@ import Workloads
 struct RunnerWatchdog {
     /// A pidfd that becomes readable when the runner exits, or -1 if no runner is known.
     private(set) var process: Int32 = -1
-    /// When `restartIfNeeded` is to be called, in nanoseconds.
+    /// When `restartRunnerIfNeeded` is to be called, in nanoseconds.
     private(set) var next: UInt64?
 
     private let paths: MeshPaths
@@ -46,9 +46,9 @@ struct RunnerWatchdog {
         next = now &+ max(pause, (isManaged ? 10 : 1) * RunnerWatchdog.pauseMinimum) &+ ownShare
     }
 
-    mutating func restartIfNeeded(at now: UInt64) {
+    mutating func restartRunnerIfNeeded(at now: UInt64) {
         guard let due = next, now >= due else { return }
-        if let runner = NodeStarter.listenerPID(paths.runnerSocket) {
+        if let runner = NodeStarter.pidOfListeningProcess(socketPath: paths.runnerSocket) {
             process = runner > 0 ? mesh_pidfd_open(runner) : -1
             foundAt = now
             next = process >= 0 ? nil : now &+ RunnerWatchdog.pauseMaximum
@@ -60,9 +60,9 @@ struct RunnerWatchdog {
             return
         }
         // Errors are ignored, because a later attempt may succeed.
-        try? Spawn.startDaemon(
-            [program, "--detach"], limits: NodeStarter.wanted,
-            variables: MeshProcessEnvironment.directoryVariables(paths))
+        try? ProgramSpawner.startDetachedDaemon(
+            arguments: [program, "--detach"], limits: NodeStarter.wanted,
+            environmentOverrides: MeshProcessEnvironment.homeAndMeshDirectoryVariables(for: paths))
         next = now &+ pause
         pause = min(pause * 2, RunnerWatchdog.pauseMaximum)
     }

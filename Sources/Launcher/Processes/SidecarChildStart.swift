@@ -19,9 +19,9 @@ struct SidecarChildSpawnPlan {
     /// Starts the process as a child of the launcher, in the sidecar's user namespace. The process creates its own namespaces
     /// inside that one.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
-        try Spawn.fork(command[0]) {
+        try ProgramSpawner.fork(command[0]) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-                fail("cannot enter the user namespace: \(errorText(errno))")
+                logErrorAndExit("cannot enter the user namespace: \(errorText(errno))")
             }
             execChild()
         }
@@ -34,7 +34,7 @@ struct SidecarChildSpawnPlan {
         // Duplicate the descriptors to high numbers first, so that they don't collide with their target numbers.
         let sources = ([log] + descriptors).map { fcntl($0, F_DUPFD_CLOEXEC, 16) }
         guard null >= 0, !sources.contains(-1) else {
-            fail("cannot set up file descriptors: \(errorText(errno))")
+            logErrorAndExit("cannot set up file descriptors: \(errorText(errno))")
         }
         dup2(null, 0)
         dup2(null, 1)
@@ -50,7 +50,7 @@ struct SidecarChildSpawnPlan {
         _exit(ExitCode.notExecutable)
     }
 
-    private func fail(_ why: String) -> Never {
+    private func logErrorAndExit(_ why: String) -> Never {
         dup2(log, 2)
         StandardStreams.printError(why)
         _exit(ExitCode.ownFailure)

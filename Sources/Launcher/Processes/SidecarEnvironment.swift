@@ -5,7 +5,7 @@ import Glibc
 import Workloads
 
 enum MeshProcessEnvironment {
-    enum Recipient {
+    enum TargetProcessKind {
         /// The sidecar, the node or the config compiler, which inherit the basic variables and all `MESH_` variables.
         case ordinary
         /// A sandboxed child process, which reads none of mesh's variables.
@@ -36,7 +36,7 @@ enum MeshProcessEnvironment {
     ///
     /// - Parameter own: variables that override the launcher's.
     static func makeEnvironmentArray(
-        for reader: Recipient = .ordinary, overrides own: [String] = []
+        for reader: TargetProcessKind = .ordinary, overrides own: [String] = []
     ) -> UnsafeMutablePointer<UnsafeMutablePointer<CChar>?> {
         let names = reader == .ordinary ? kept + additionalNames : additionalNames
         var found = own.compactMap { strdup($0) }
@@ -44,8 +44,8 @@ enum MeshProcessEnvironment {
         var next = environ
         while let variable = next.pointee {
             next += 1
-            if replaced.contains(where: { isName($0, of: variable) }) { continue }
-            if names.contains(where: { isName($0, of: variable) })
+            if replaced.contains(where: { variableHasName($0, variable: variable) }) { continue }
+            if names.contains(where: { variableHasName($0, variable: variable) })
                 || reader == .ordinary && strncmp(variable, "MESH_", 5) == 0
             {
                 found.append(variable)
@@ -60,7 +60,7 @@ enum MeshProcessEnvironment {
     }
 
     /// Returns HOME and the MESH_*_DIR variables for `paths`, because the workload's environment may have different values.
-    static func directoryVariables(_ paths: MeshPaths) -> [String] {
+    static func homeAndMeshDirectoryVariables(for paths: MeshPaths) -> [String] {
         let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
         return (home.map { ["HOME=\($0)"] } ?? []) + [
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
@@ -69,7 +69,7 @@ enum MeshProcessEnvironment {
     }
 
     /// Returns whether the NAME=VALUE string `variable` has the given name. Compares bytes, because the value may not be valid UTF-8.
-    private static func isName(_ name: String, of variable: UnsafeMutablePointer<CChar>) -> Bool {
+    private static func variableHasName(_ name: String, variable: UnsafeMutablePointer<CChar>) -> Bool {
         let count = name.utf8.count
         return strncmp(variable, name, count) == 0 && variable[count] == CChar(UInt8(ascii: "="))
     }

@@ -1,4 +1,4 @@
-// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlyLaunchResources`); later ones enter it.
+// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlySidecarAndDirectory`); later ones enter it.
 
 import CLinuxShims
 import Glibc
@@ -43,7 +43,7 @@ struct SidecarSpawnPlan {
 
     /// Forks a sidecar into `userNamespace`. If the descriptor is -1, the sidecar stays in the launcher's user namespace.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
-        try Spawn.fork(executable) {
+        try ProgramSpawner.fork(executable) {
             guard userNamespace >= 0 else {
                 // Drop capabilities, because without a user namespace they would apply to the host. Keep only the capability to
                 // read all files, which root may need to reach the executable. The sidecar drops that capability itself.

@@ -41,7 +41,7 @@ struct SidecarSupervisor {
     private var protocolLevelDeadline: UInt64?
     /// The sidecar's `LaunchProtocolVersion`, or 0 until it has reported one.
     private var protocolLevel: UInt64 = 0
-    private var retained = RetainedSockets()
+    private var retained = SidecarHandoverSockets()
 
     @Boxed private var plan: LaunchPlan
     private let log: Int32?
@@ -53,7 +53,7 @@ struct SidecarSupervisor {
     let userNamespace: Int32
     private var network: (message: SidecarNetworkSetup, descriptors: [Int32])?
     private var workload: pid_t?
-    var children = SidecarChildren()
+    var children = SidecarChildProcesses()
     /// The control sockets of old gateway sidecars that have handed over to a successor, keyed by PID.
     private var predecessors: [pid_t: Int32] = [:]
     /// The sidecar's instance ID after a handover; nil while it uses the original ID.
@@ -61,14 +61,14 @@ struct SidecarSupervisor {
 
     /// Starts supervising the workload's initial sidecar. `log` is the log file for that sidecar and its replacements, or nil if
     /// they log to the launcher's standard streams.
-    init(plan: LaunchPlan, first: InitialSidecarProcess, log: Int32?, digest: GrantedExecutable?) {
+    init(plan: LaunchPlan, first: EarlySpawnedSidecar, log: Int32?, digest: GrantedExecutable?) {
         self.plan = plan
         processID = first.processID
         control = first.control
         userNamespace = first.userNamespace
         self.log = log
         self.digest = digest
-        Descriptors.makeNonBlocking(control)
+        FileDescriptorCleanup.makeNonBlocking(control)
         sendStartMessage()
     }
 
@@ -77,7 +77,7 @@ struct SidecarSupervisor {
 
     // MARK: Events
 
-    mutating func markReady(at now: UInt64) {
+    mutating func markSidecarReady(at now: UInt64) {
         isReady = true
         readySince = now
     }
@@ -86,47 +86,47 @@ struct SidecarSupervisor {
     ///
     /// - Parameter descriptors: the workload's network namespace, the sidecar's network namespace (veth only), and the TAP
     ///   device, if any.
-    mutating func setNetwork(_ message: SidecarNetworkSetup, descriptors: [Int32]) {
+    mutating func storeAndSendNetworkSetup(_ message: SidecarNetworkSetup, descriptors: [Int32]) {
         network = (message, descriptors)
-        sendNetworkDescription()
+        sendNetworkSetupToSidecar()
     }
 
     /// Sets the netlink socket that queues connection attempts in the sidecar's network namespace.
-    mutating func setConnectAttemptQueue(_ socket: Int32) {
+    mutating func setConnectAttemptQueue(netlinkSocket socket: Int32) {
         retained.dials.socket = socket
-        startConnectAttemptQueue()
+        startQueueingConnectAttempts()
     }
 
     /// Sets the netlink socket that queues packets in the workload's network namespace.
-    mutating func setPacketQueue(_ socket: Int32) {
+    mutating func setPacketQueue(netlinkSocket socket: Int32) {
         retained.packets.socket = socket
-        startPacketQueue()
+        startQueueingPacketsIfSupported()
     }
 
-    mutating func setProtocolLevel(_ version: UInt64) {
+    mutating func handleSidecarProtocolLevel(_ version: UInt64) {
         guard protocolLevel == 0, version > 0 else { return }
         protocolLevel = version
-        send(.speaks(LaunchProtocolVersion.own))
-        if protocolLevelDeadline != nil { resendStateToSidecar() }
-        startConnectAttemptQueue()
-        startPacketQueue()
+        sendToSidecar(.speaks(LaunchProtocolVersion.own))
+        if protocolLevelDeadline != nil { sendSocketsNetworkAndWorkloadPID() }
+        startQueueingConnectAttempts()
+        startQueueingPacketsIfSupported()
     }
 
-    mutating func retainSocket(_ name: String, _ descriptors: [Int32]) {
-        if let descriptor = descriptors.first { retained.retain(name, descriptor) }
+    mutating func retainSocketAcrossRestarts(_ name: String, _ descriptors: [Int32]) {
+        if let descriptor = descriptors.first { retained.retainDuplicate(named: name, of: descriptor) }
     }
 
-    mutating func releaseSocket(_ name: String) { retained.release(name) }
+    mutating func releaseRetainedSocket(_ name: String) { retained.closeSocket(named: name) }
 
-    func resumeConnectAttempt(_ dial: UInt32) { retained.dials.setVerdict(dial, passes: true) }
+    func releaseQueuedConnectAttempt(_ dial: UInt32) { retained.dials.setVerdict(dial, passes: true) }
 
-    func setPacketVerdict(_ packet: UInt32, passes: Bool) {
+    func passOrDropQueuedPacket(_ packet: UInt32, passes: Bool) {
         retained.packets.setVerdict(packet, passes: passes)
     }
 
     mutating func handleWorkloadStart(_ process: pid_t) {
         workload = process
-        send(.workload(processID: process))
+        sendToSidecar(.workload(processID: process))
     }
 
     /// Closes the control socket after the sidecar has closed its end.
@@ -135,29 +135,29 @@ struct SidecarSupervisor {
         control = -1
     }
 
-    mutating func startGatewayHandover(at now: UInt64) {
+    mutating func beginReplacingGatewaySidecar(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
         // Forget the old gateway's child processes instead of killing them, because that gateway still needs its HTTP process.
         // The HTTP process exits when its channel closes.
-        children = SidecarChildren()
+        children = SidecarChildProcesses()
         control = -1
         var bytes = plan.instance.bytes
         for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }
         instance = InstanceID(bytes)
-        handleExit(at: now, isClean: true)
+        resetAndScheduleRestart(at: now, isClean: true)
     }
 
-    func stopOldGateways() {
+    func stopReplacedGatewaySidecars() {
         for control in predecessors.values {
-            Packet.send(LauncherMessage.finish(waitStatus: 0).encoded(), to: control)
+            UnixSocketPacket.send(LauncherMessage.finish(waitStatus: 0).encoded(), to: control)
         }
     }
 
     /// Resets the state of the sidecar that exited or handed over, and schedules a restart.
     ///
     /// - Parameter isClean: whether the sidecar stopped in order to be replaced, rather than failing.
-    mutating func handleExit(at now: UInt64, isClean: Bool) {
+    mutating func resetAndScheduleRestart(at now: UInt64, isClean: Bool) {
         if isReady, isClean || now &- readySince >= SidecarSupervisor.stableUptime {
             backoff = SidecarSupervisor.backoffMinimum
         }
@@ -166,7 +166,7 @@ struct SidecarSupervisor {
         processID = 0
         protocolLevel = 0
         protocolLevelDeadline = nil
-        retained.discardQueuedPackets()
+        retained.discardQueuedConnectionAttempts()
         children.killAll(nil)
         isReady = false
         restartAt = now &+ backoff
@@ -187,16 +187,18 @@ struct SidecarSupervisor {
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
         if let protocolLevelDeadline, now >= protocolLevelDeadline {
             retained.closeAll()
-            resendStateToSidecar()
+            sendSocketsNetworkAndWorkloadPID()
         }
-        if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
+        if let nextStart, now >= nextStart { try spawnReplacementSidecar(at: now, launcherPID: launcher) }
     }
 
     /// Starts a replacement sidecar. A failure is retried after the backoff.
-    private mutating func restart(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
+    private mutating func spawnReplacementSidecar(at now: UInt64, launcherPID launcher: pid_t)
+        throws(LaunchFailure)
+    {
         restartAt = now &+ backoff
         guard network != nil || plan.configuration.isGateway else { return }
-        let (own, childControl) = try Packet.makeSocketPair()
+        let (own, childControl) = try UnixSocketPacket.makeSocketPair()
         defer { close(childControl) }
         let spawnPlan = SidecarSpawnPlan(
             executable: plan.sidecar, control: childControl, log: log, launcher: launcher)
@@ -209,46 +211,50 @@ struct SidecarSupervisor {
         incarnation += 1
         restartAt = nil
         control = own
-        Descriptors.makeNonBlocking(control)
+        FileDescriptorCleanup.makeNonBlocking(control)
         sendStartMessage()
         // If the launcher holds sockets of the previous sidecar, first wait for the new sidecar's protocol level. A sidecar that
         // can't adopt these sockets would fail to bind new ones while the launcher keeps them open.
         if retained.isEmpty {
-            resendStateToSidecar()
+            sendSocketsNetworkAndWorkloadPID()
         } else {
             protocolLevelDeadline = now &+ SidecarSupervisor.protocolLevelTimeout
         }
     }
 
     /// Sends a restarted sidecar the sockets retained from the previous sidecar, the network setup and the workload's process ID.
-    private mutating func resendStateToSidecar() {
+    private mutating func sendSocketsNetworkAndWorkloadPID() {
         protocolLevelDeadline = nil
-        if protocolLevel >= LaunchProtocolVersion.keeping { retained.forEachSocket { send(.kept($0), [$1]) } }
-        sendNetworkDescription()
-        if let workload { send(.workload(processID: workload)) }
+        if protocolLevel >= LaunchProtocolVersion.keeping {
+            retained.forEachSocket { sendToSidecar(.kept($0), descriptors: [$1]) }
+        }
+        sendNetworkSetupToSidecar()
+        if let workload { sendToSidecar(.workload(processID: workload)) }
     }
 
-    private mutating func startConnectAttemptQueue() {
+    private mutating func startQueueingConnectAttempts() {
         guard protocolLevel >= LaunchProtocolVersion.keeping, network != nil,
-            let dials = retained.dials.startQueueing(workloadAddress: 0)
+            let dials = retained.dials.startQueueingPackets(workloadAddress: 0)
         else {
             return
         }
-        send(.dials, [dials])
+        sendToSidecar(.dials, descriptors: [dials])
     }
 
-    private mutating func startPacketQueue() {
+    private mutating func startQueueingPacketsIfSupported() {
         guard protocolLevel > 0 else { return }
         guard protocolLevel >= LaunchProtocolVersion.judging else { return retained.packets.stopQueueing() }
-        if let packets = retained.packets.startQueueing(workloadAddress: plan.ownAddress.v4) {
-            send(.packets, [packets])
+        if let packets = retained.packets.startQueueingPackets(workloadAddress: plan.ownAddress.v4) {
+            sendToSidecar(.packets, descriptors: [packets])
         }
     }
 
     /// Starts a child process that the sidecar has requested.
     ///
     /// - Parameter descriptors: the child's end of its channel, its log, and any others that it needs. This method doesn't close them.
-    mutating func startChildProcess(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
+    mutating func startChildRequestedBySidecar(
+        _ kind: SidecarChildProcesses.Kind, descriptors: [Int32], launcherPID launcher: pid_t
+    ) {
         guard descriptors.count >= 2 else { return }
         var childDescriptors: [Int32] = [descriptors[0]] + descriptors[2...]
         let arguments: [String]
@@ -268,7 +274,7 @@ struct SidecarSupervisor {
         case .http: arguments = [HTTPProcessConstants.subcommand]
         case .state:
             arguments = [StateProcessConstants.subcommand]
-            Packet.send(StateProcessConstants.receipt, to: descriptors[0])
+            UnixSocketPacket.send(StateProcessConstants.receipt, to: descriptors[0])
         }
         let spawnPlan = SidecarChildSpawnPlan(
             command: [plan.sidecar] + arguments, descriptors: childDescriptors, variables: variables,
@@ -287,36 +293,38 @@ struct SidecarSupervisor {
 
     /// Makes the TAP device persistent, so that the kernel destroys the device asynchronously, together with its network
     /// namespace. Otherwise destroying the device would block the launcher's exit for about 30 ms.
-    func persistTAP() {
+    func makeTAPPersistent() {
         guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
         mesh_keep_tap(tap)
     }
 
     /// Asks the sidecar to notify the workload's clients that the program is stopping. Returns false if the sidecar isn't ready
     /// or doesn't support this.
-    func announceShutdown() -> Bool {
+    func announceShutdownToClients() -> Bool {
         guard isReady, control >= 0, protocolLevel >= LaunchProtocolVersion.leaving else { return false }
-        send(.leave)
+        sendToSidecar(.leave)
         return true
     }
 
     func sendProgramExit(_ waitStatus: Int32) {
-        send(.finish(waitStatus: waitStatus))
-        stopOldGateways()
+        sendToSidecar(.finish(waitStatus: waitStatus))
+        stopReplacedGatewaySidecars()
     }
 
-    func requestFileRewrite() { if protocolLevel > 0 { send(.rewriteFiles) } }
+    func askSidecarToRecreateInstanceFiles() { if protocolLevel > 0 { sendToSidecar(.rewriteFiles) } }
 
-    func stopDraining() { if protocolLevel >= LaunchProtocolVersion.draining { send(.stopDraining) } }
+    func askSidecarToStopDraining() {
+        if protocolLevel >= LaunchProtocolVersion.draining { sendToSidecar(.stopDraining) }
+    }
 
     private func sendStartMessage() {
-        send(
+        sendToSidecar(
             .start(
                 plan.sidecarStartMessage(
                     incarnation: incarnation, digest: digest, currentConfiguration: reloadedConfiguration,
                     instanceOverride: instance)))
         guard !plan.configuration.isGateway else { return }
-        for socket in plan.published { send(.published, [socket]) }
+        for socket in plan.published { sendToSidecar(.published, descriptors: [socket]) }
     }
 
     /// The config that the previous sidecar saved, including changes from `mesh reload`. Nil for the first sidecar.
@@ -326,14 +334,14 @@ struct SidecarSupervisor {
         return FileBytes.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
     }
 
-    private func sendNetworkDescription() {
+    private func sendNetworkSetupToSidecar() {
         guard let network else { return }
-        send(.network(network.message), network.descriptors)
+        sendToSidecar(.network(network.message), descriptors: network.descriptors)
     }
 
     /// Sends a message. A failure means that the sidecar is exiting, which is handled when it is reaped.
-    func send(_ message: LauncherMessage, _ descriptors: [Int32] = []) {
+    func sendToSidecar(_ message: LauncherMessage, descriptors: [Int32] = []) {
         guard control >= 0 else { return }
-        Packet.send(message.encoded(), descriptors: descriptors, to: control)
+        UnixSocketPacket.send(message.encoded(), descriptors: descriptors, to: control)
     }
 }

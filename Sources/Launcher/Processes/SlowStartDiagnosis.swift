@@ -12,7 +12,7 @@ struct SlowStartDiagnosis {
         case files = "the program's file system"
     }
 
-    enum Verdict {
+    enum TimeoutDecision {
         case waitAgain
         case waitWithoutLimit
         case fail(String, observation: String)
@@ -25,7 +25,8 @@ struct SlowStartDiagnosis {
 
     /// Decides whether to keep waiting after a timeout. Waiting continues, up to a limit, while a process is runnable or the host
     /// is too busy to tell. The first extension is reported.
-    mutating func diagnoseTimeout(_ step: StartupPhase, of processes: [pid_t], _ plan: LaunchPlan) -> Verdict
+    mutating func diagnoseTimeout(_ step: StartupPhase, of processes: [pid_t], _ plan: LaunchPlan)
+        -> TimeoutDecision
     {
         waits += 1
         let after: String = "after \(waits * LaunchSupervisor.startTimeout / 1_000_000_000) s"
@@ -41,8 +42,9 @@ struct SlowStartDiagnosis {
             ProcessStatus(of: process).map { (process, $0.state) }
         }
         let load: String? = HostLoad.overloadNote
-        let observation: String = (states.map(SlowStartDiagnosis.describe) + [load].compactMap { $0 }).joined(
-            separator: ", and ")
+        let observation: String =
+            (states.map(SlowStartDiagnosis.describeProcessState) + [load].compactMap { $0 }).joined(
+                separator: ", and ")
         let isStopped: Bool = states.contains { "Tt".utf8.contains($0.state) }
         let isRunning: Bool = states.contains { $0.state == UInt8(ascii: "R") }
         guard waits < SlowStartDiagnosis.waitsMaximum, !isStopped, isRunning || load != nil else {
@@ -54,7 +56,7 @@ struct SlowStartDiagnosis {
         return .waitAgain
     }
 
-    private static func describe(_ process: pid_t, _ state: UInt8) -> String {
+    private static func describeProcessState(of process: pid_t, state: UInt8) -> String {
         switch Unicode.Scalar(state) {
         case "R": return "process \(process) is running"
         case "T", "t": return "process \(process) is stopped"

@@ -13,7 +13,7 @@ struct SystemdNotifyRelay {
     private let manager: String
 
     /// Binds the socket that the workload uses in place of the service manager's.
-    init(_ plan: NotifySocketPlan) throws(LaunchFailure) {
+    init(_ plan: SystemdNotifySocketPaths) throws(LaunchFailure) {
         manager = plan.manager
         socket = try checked(
             Socket.makeBound(to: plan.relay, .datagrams, isBlocking: false) ?? -1,

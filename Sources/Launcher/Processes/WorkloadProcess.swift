@@ -15,7 +15,7 @@ struct WorkloadProcess {
     let start: Int32
 
     func run() -> Never {
-        guard WorkloadProcess.awaitByte(mapped) else { _exit(ExitCode.ownFailure) }
+        guard WorkloadProcess.readOneByteAndClose(pipe: mapped) else { _exit(ExitCode.ownFailure) }
         LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
         let transfer: FileTransfer? = plan.image?.transfer
         do throws(LaunchFailure) {
@@ -25,39 +25,40 @@ struct WorkloadProcess {
             }
             if transfer == nil {
                 try enterWorkingDirectory()
-                try plan.image?.rights.apply(streams: [0, 1, 2] + plan.output)
+                try plan.image?.rights.switchToImageUser(standardStreams: [0, 1, 2] + plan.output)
             }
         } catch {
-            Packet.send(InitMessage.failed(error.description).encoded(), to: channel)
+            UnixSocketPacket.send(InitToLauncherMessage.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
         let arguments = CStringArray(plan.command)
-        let environment = CStringArray(WorkloadProcess.withOwnWatchdogPID(plan.environment))
-        Packet.send(InitMessage.prepared.encoded(), to: channel)
-        guard WorkloadProcess.awaitByte(start) else { _exit(ExitCode.ownFailure) }
+        let environment = CStringArray(WorkloadProcess.settingWatchdogPIDToSelf(in: plan.environment))
+        UnixSocketPacket.send(InitToLauncherMessage.prepared.encoded(), to: channel)
+        guard WorkloadProcess.readOneByteAndClose(pipe: start) else { _exit(ExitCode.ownFailure) }
         if let transfer {
-            Descriptors.closeAll(but: [])
-            transfer.run(credentials: plan.image?.rights)
+            FileDescriptorCleanup.closeAll(but: [])
+            transfer.runAndExit(imageCredentials: plan.image?.rights)
         }
         if !plan.configuration.programs.isEmpty { WorkloadProcess.sleepToHoldNamespaces() }
         for (index, stream) in plan.output.enumerated() { dup2(stream, Int32(index) + 1) }
-        Descriptors.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)
+        FileDescriptorCleanup.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)
         signals.restore()
-        executable.execute(arguments, environment, granted: plan.digest)
+        executable.verifyAndExecute(
+            arguments: arguments, environment: environment, certifiedDigests: plan.digest)
         let code = errno
-        Packet.send(InitMessage.notExecuted(code: code).encoded(), to: channel)
+        UnixSocketPacket.send(InitToLauncherMessage.notExecuted(code: code).encoded(), to: channel)
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
     /// The executable to run. If the launcher couldn't access the executable in the image, this process looks it up again from
     /// inside the workload.
-    private var executable: OpenExecutable {
+    private var executable: PinnedExecutable {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")
         guard case .found(let found) = ExecutableLocator.search(plan.command[0], path: path) else {
             return plan.executable
         }
-        return OpenExecutable.open(found)
+        return PinnedExecutable.open(found)
     }
 
     /// Sleeps indefinitely as the first process of a multi-program workload. This process keeps the namespaces alive, blocks all
@@ -66,12 +67,12 @@ struct WorkloadProcess {
         mesh_set_dumpable(0)
         let null = open("/dev/null", O_RDWR)
         for stream: Int32 in 0...2 { dup2(null, stream) }
-        Descriptors.closeAll(but: [])
+        FileDescriptorCleanup.closeAll(but: [])
         mesh_release_start_memory()
         while true { pause() }
     }
 
-    private static func awaitByte(_ pipe: Int32) -> Bool {
+    private static func readOneByteAndClose(pipe: Int32) -> Bool {
         var byte: UInt8 = 0
         var count: Int
         repeat { count = read(pipe, &byte, 1) } while count < 0 && errno == EINTR
@@ -94,7 +95,8 @@ struct WorkloadProcess {
         }
         let name = directory.description
         let isHidden =
-            plan.masks.hides(name) || MountSetup.replaced.contains { MaskPlan.containsPath($0, name) }
+            plan.masks.isPathMasked(name)
+            || MountSetup.replaced.contains { PathMaskPlan.isPathWithin(directory: $0, path: name) }
         guard chdir(directory.cString) < 0, isHidden else { return }
         throw LaunchFailure(
             "the working directory \(directory) is hidden from the workload",
@@ -103,9 +105,9 @@ struct WorkloadProcess {
 
     /// Returns `environment` with any WATCHDOG_PID changed to this process's PID, because systemd's watchdog applies only to the
     /// process that the variable names.
-    private static func withOwnWatchdogPID(_ environment: [SystemText]) -> [SystemText] {
+    private static func settingWatchdogPIDToSelf(in environment: [OSString]) -> [OSString] {
         environment.map {
-            $0.bytes.starts(with: "WATCHDOG_PID=".utf8) ? SystemText("WATCHDOG_PID=\(getpid())") : $0
+            $0.bytes.starts(with: "WATCHDOG_PID=".utf8) ? OSString("WATCHDOG_PID=\(getpid())") : $0
         }
     }
 }

@@ -16,7 +16,7 @@ struct InheritedDescriptors {
     private var closed: [(descriptor: Int32, kind: String)] = []
 
     /// Classifies all open descriptors and closes the unsafe ones. Must be called before this process opens anything.
-    static func captureAndCloseUnsafe() -> InheritedDescriptors {
+    static func classifyAndCloseUnsafeDescriptors() -> InheritedDescriptors {
         var handed = InheritedDescriptors()
         for descriptor in FileBytes.entryNames(inDirectory: "/proc/self/fd").compactMap({ Int32($0) })
             .sorted()
@@ -25,18 +25,18 @@ struct InheritedDescriptors {
             // Skip the directory listing's own descriptor, which is now closed, and close-on-exec ones, which weren't meant to be
             // inherited.
             guard flags >= 0, flags & FD_CLOEXEC == 0 else { continue }
-            if let kind = unsafeTypeDescription(descriptor) {
+            if let kind = typeDescriptionIfUnsafe(descriptor) {
                 handed.closed.append((descriptor, kind))
             } else {
                 handed.kept.append(descriptor)
             }
         }
-        Descriptors.closeAll(but: handed.kept)
+        FileDescriptorCleanup.closeAll(but: handed.kept)
         return handed
     }
 
     /// Returns a description of the descriptor's type if the program must not inherit it; otherwise nil.
-    private static func unsafeTypeDescription(_ descriptor: Int32) -> String? {
+    private static func typeDescriptionIfUnsafe(_ descriptor: Int32) -> String? {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { return "not a file" }
         switch status.st_mode & S_IFMT {
@@ -53,9 +53,11 @@ struct InheritedDescriptors {
     }
 
     /// Warns about closed descriptors that the program seems to expect. The rest were presumably leaked by the parent process.
-    func warnAboutClosed(for plan: LaunchPlan) {
+    func warnAboutClosedDescriptors(expectedBy plan: LaunchPlan) {
         for (descriptor, kind) in closed
-        where InheritedDescriptors.isReferenced(descriptor, by: plan.command, plan.environment) {
+        where InheritedDescriptors.isDescriptorMentioned(
+            descriptor, inCommand: plan.command, orEnvironment: plan.environment)
+        {
             StandardStreams.printError(
                 "descriptor \(descriptor) is \(kind) and is not inherited: it could bypass the sidecar"
             )
@@ -64,13 +66,15 @@ struct InheritedDescriptors {
 
     /// Returns whether an argument or variable appears to refer to `descriptor`, as in `/dev/fd/5`, `--passphrase-fd 5` or
     /// `NODE_CHANNEL_FD=5`.
-    static func isReferenced(_ descriptor: Int32, by command: [SystemText], _ environment: [SystemText])
+    static func isDescriptorMentioned(
+        _ descriptor: Int32, inCommand command: [OSString], orEnvironment environment: [OSString]
+    )
         -> Bool
     {
         let words = command.prefix(wordsMaximum).map { $0.description.lowercased() }
         let pairs = zip([""] + words, words)
         if pairs.contains(where: { before, word in
-            (word.includes("fd") || before.hasSuffix("fd")) && containsNumber(descriptor, word)
+            (word.includes("fd") || before.hasSuffix("fd")) && isNumberMentioned(descriptor, in: word)
         }) {
             return true
         }
@@ -79,13 +83,13 @@ struct InheritedDescriptors {
             guard parts.count == 2 else { return false }
             let name = parts[0].uppercased()
             return (name.includes("FD") || name.includes("SOCKET"))
-                && containsNumber(descriptor, String(parts[1]))
+                && isNumberMentioned(descriptor, in: String(parts[1]))
         }
     }
 
     private static let wordsMaximum = 256
 
-    private static func containsNumber(_ descriptor: Int32, _ text: String) -> Bool {
+    private static func isNumberMentioned(_ descriptor: Int32, in text: String) -> Bool {
         text.split { !$0.isNumber }.contains { Int32($0) == descriptor }
     }
 }

@@ -40,7 +40,7 @@ func errorTextWithSecurityHint(_ code: Int32) -> String {
 }
 
 /// Returns advice for a failed namespace or mount call if a container may have denied it; otherwise an empty string.
-func containerAdvice(_ code: Int32) -> String {
+func adviceIfDeniedByContainer(errorCode code: Int32) -> String {
     [EPERM, EACCES, ENOSYS].contains(code) && HostPlatform.current == .container
         ? HostPlatform.adviceForSeccomp : ""
 }

@@ -10,23 +10,23 @@ import Workloads
 extension FileTransfer {
     /// The file transfer that this launch should run on a stopped instance, read from the environment; nil for a normal launch.
     static var fromEnvironment: FileTransfer? {
-        Directories.environmentVariable(variableName).flatMap(FileTransfer.init(variableValue:))
+        MeshDirectorySetup.environmentVariable(variableName).flatMap(FileTransfer.init(variableValue:))
     }
 
     /// Runs the transfer and exits. `rights` specifies the image's user, and is nil for a program that runs without an image.
-    func run(credentials rights: ImageCredentials?) -> Never {
+    func runAndExit(imageCredentials rights: ImageProcessCredentials?) -> Never {
         ChildProcess.resetSignals()
-        let root = WorkloadRoot()
+        let root = WorkloadRootDirectory()
         let top: [UInt8] = Array(directory.utf8)
-        do throws(TransferFailure) {
-            let found: Result<Int32, TransferFailure> = Result { () throws(TransferFailure) in
+        do throws(FileTransferError) {
+            let found: Result<Int32, FileTransferError> = Result { () throws(FileTransferError) in
                 try root.open(top, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
             }
             switch action {
             case .test: _exit((try? found.get()) == nil ? 1 : 0)
             case .pack:
                 var packer = TarPacker(root, directory: top)
-                _exit(try packer.pack(Array(name.utf8), followsLink: followsLink) ? 0 : 1)
+                _exit(try packer.writeArchive(of: Array(name.utf8), followsLink: followsLink) ? 0 : 1)
             case .unpack:
                 _ = try found.get()
                 let user: ImageUser? = rights?.isAlone == false ? rights?.user : nil
@@ -43,7 +43,7 @@ extension FileTransfer {
     }
 }
 
-struct TransferFailure: Error {
+struct FileTransferError: Error {
     private let text: String
 
     init(_ text: String) { self.text = text }
@@ -57,7 +57,7 @@ struct TransferFailure: Error {
     func printToStandardError() { _ = FileBytes.write(Array("mesh: \(text)\n".utf8), to: STDERR_FILENO) }
 }
 
-struct WorkloadRoot {
+struct WorkloadRootDirectory {
     static let slash: UInt8 = UInt8(ascii: "/")
 
     private let descriptor: Int32 = Glibc.open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
@@ -66,9 +66,9 @@ struct WorkloadRoot {
         directory + (directory.last == slash ? [] : [slash]) + name
     }
 
-    func open(_ path: [UInt8], _ flags: Int32) throws(TransferFailure) -> Int32 {
-        let file: Int32 = mesh_open_inside(descriptor, SystemText(path).cString, flags)
-        guard file >= 0 else { throw TransferFailure("open", path) }
+    func open(_ path: [UInt8], _ flags: Int32) throws(FileTransferError) -> Int32 {
+        let file: Int32 = mesh_open_inside(descriptor, OSString(path).cString, flags)
+        guard file >= 0 else { throw FileTransferError("open", path) }
         return file
     }
 }

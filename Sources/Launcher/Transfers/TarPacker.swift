@@ -6,23 +6,24 @@ import SystemIO
 import Workloads
 
 struct TarPacker {
-    private let root: WorkloadRoot
+    private let root: WorkloadRootDirectory
     private let directory: [UInt8]
     /// The first archived name of each hard-linked file, keyed by device and inode.
     private var firstNames: [[UInt64]: [UInt8]] = [:]
     private var isComplete: Bool = true
 
-    init(_ root: WorkloadRoot, directory: [UInt8]) {
+    init(_ root: WorkloadRootDirectory, directory: [UInt8]) {
         self.root = root
         self.directory = directory
     }
 
     /// Writes `name` and everything under it to the stream. Returns false if any entry was skipped because of an error.
-    mutating func pack(_ name: [UInt8], followsLink: Bool) throws(TransferFailure) -> Bool {
+    mutating func writeArchive(of name: [UInt8], followsLink: Bool) throws(FileTransferError) -> Bool {
         var pending: [[UInt8]] = try writeEntry(name, flags: followsLink ? 0 : O_NOFOLLOW).reversed()
         while let next = pending.popLast() {
-            do throws(TransferFailure) { pending += try writeEntry(next, flags: O_NOFOLLOW).reversed() } catch
-            {
+            do throws(FileTransferError) {
+                pending += try writeEntry(next, flags: O_NOFOLLOW).reversed()
+            } catch {
                 error.printToStandardError()
                 isComplete = false
             }
@@ -32,12 +33,12 @@ struct TarPacker {
     }
 
     /// Writes the tar entry for `name`. Returns the paths of its children if it is a directory.
-    private mutating func writeEntry(_ name: [UInt8], flags: Int32) throws(TransferFailure) -> [[UInt8]] {
-        let path: [UInt8] = WorkloadRoot.joinPath(directory, name)
+    private mutating func writeEntry(_ name: [UInt8], flags: Int32) throws(FileTransferError) -> [[UInt8]] {
+        let path: [UInt8] = WorkloadRootDirectory.joinPath(directory, name)
         let place: Int32 = try root.open(path, Int32(MESH_PLACE_ONLY) | flags)
         defer { close(place) }
         var status = stat()
-        guard fstat(place, &status) == 0 else { throw TransferFailure("examine", path) }
+        guard fstat(place, &status) == 0 else { throw FileTransferError("examine", path) }
         func header(_ type: Unicode.Scalar, target: [UInt8] = [], size: Int = 0) -> [UInt8] {
             var header = TarHeader(type: type, name: Array("./".utf8) + name, size: size)
             (header.mode, header.target) = (Int(status.st_mode & 0o7777), target)
@@ -49,13 +50,13 @@ struct TarPacker {
         }
         switch status.st_mode & S_IFMT {
         case S_IFDIR:
-            let names: [[UInt8]] = try sortedNames(of: path, flags: flags)
+            let names: [[UInt8]] = try sortedEntryNames(inDirectory: path, flags: flags)
             write(header("5"))
-            return names.map { WorkloadRoot.joinPath(name, $0) }
+            return names.map { WorkloadRootDirectory.joinPath(name, $0) }
         case S_IFLNK:
             var target = [CChar](repeating: 0, count: Int(PATH_MAX))
             let count: Int = readlinkat(place, "", &target, target.count)
-            guard count >= 0 else { throw TransferFailure("read the link", path) }
+            guard count >= 0 else { throw FileTransferError("read the link", path) }
             write(header("2", target: target[..<count].map { UInt8(truncatingIfNeeded: $0) }))
         case S_IFREG:
             let identity: [UInt64] = [UInt64(status.st_dev), UInt64(status.st_ino)]
@@ -76,9 +77,11 @@ struct TarPacker {
         return []
     }
 
-    private func sortedNames(of path: [UInt8], flags: Int32) throws(TransferFailure) -> [[UInt8]] {
+    private func sortedEntryNames(inDirectory path: [UInt8], flags: Int32) throws(FileTransferError)
+        -> [[UInt8]]
+    {
         guard let listing = fdopendir(try root.open(path, O_RDONLY | O_DIRECTORY | flags)) else {
-            throw TransferFailure("list", path)
+            throw FileTransferError("list", path)
         }
         defer { closedir(listing) }
         var names: [[UInt8]] = []
@@ -90,19 +93,20 @@ struct TarPacker {
             let name: [UInt8] = Array(UnsafeRawBufferPointer(start: start, count: count))
             if !name.elementsEqual(".".utf8), !name.elementsEqual("..".utf8) { names.append(name) }
         }
-        guard errno == 0 else { throw TransferFailure("list", path) }
+        guard errno == 0 else { throw FileTransferError("list", path) }
         return names.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
     /// Copies a file's contents to the stream. Any unreadable part is replaced with zeros, because the header has already stated
     /// the size.
-    private func writeFileContents(_ file: Int32, _ path: [UInt8], size: Int) throws(TransferFailure) {
-        var (remaining, failure): (Int, TransferFailure?) = (size, nil)
+    private func writeFileContents(_ file: Int32, _ path: [UInt8], size: Int) throws(FileTransferError) {
+        var (remaining, failure): (Int, FileTransferError?) = (size, nil)
         while remaining > 0 {
             let wanted: Int = min(remaining, 1 << 16)
             var bytes: [UInt8] = failure == nil ? FileBytes.read(file, upTo: wanted) ?? [] : []
             if bytes.isEmpty {
-                failure = failure ?? TransferFailure("read all of", path, "the file shrank or is unreadable")
+                failure =
+                    failure ?? FileTransferError("read all of", path, "the file shrank or is unreadable")
                 bytes = [UInt8](repeating: 0, count: wanted)
             }
             write(bytes)

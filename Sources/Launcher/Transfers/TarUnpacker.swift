@@ -9,20 +9,20 @@ struct TarUnpacker {
     /// Returns the user and group that should own an entry, or nil if ownership can't be changed.
     typealias Owners = (TarHeader) -> (user: UInt32, group: UInt32)?
 
-    private let root: WorkloadRoot
+    private let root: WorkloadRootDirectory
     private let directory: [UInt8]
     private let owners: Owners
     /// The directories whose modes and times are set last, because the mode could block creating entries, and creating them
     /// changes the times.
     private var directories: [(path: [UInt8], header: TarHeader)] = []
 
-    init(_ root: WorkloadRoot, directory: [UInt8], owners: @escaping Owners) {
+    init(_ root: WorkloadRootDirectory, directory: [UInt8], owners: @escaping Owners) {
         self.root = root
         self.directory = directory
         self.owners = owners
     }
 
-    mutating func unpack() throws(TransferFailure) {
+    mutating func unpack() throws(FileTransferError) {
         umask(0o022)
         while let header = try nextHeader() { try extractEntry(header) }
         for (path, header) in directories.reversed() {
@@ -36,19 +36,19 @@ struct TarUnpacker {
 
     // MARK: Reading the stream
 
-    private func read(_ count: Int) throws(TransferFailure) -> [UInt8] {
+    private func read(_ count: Int) throws(FileTransferError) -> [UInt8] {
         guard count > 0 else { return [] }
         guard let bytes = FileBytes.read(STDIN_FILENO, upTo: count), bytes.count == count else {
-            throw TransferFailure("unexpected end of tar stream")
+            throw FileTransferError("unexpected end of tar stream")
         }
         return bytes
     }
 
-    private func nextHeader() throws(TransferFailure) -> TarHeader? {
-        func mappingTarError<Value>(_ body: () throws(TarFormatError) -> Value) throws(TransferFailure)
+    private func nextHeader() throws(FileTransferError) -> TarHeader? {
+        func mappingTarError<Value>(_ body: () throws(TarFormatError) -> Value) throws(FileTransferError)
             -> Value
         {
-            do throws(TarFormatError) { return try body() } catch { throw TransferFailure(error.reason) }
+            do throws(TarFormatError) { return try body() } catch { throw FileTransferError(error.reason) }
         }
         var overrides = TarHeader.ExtensionOverrides()
         while true {
@@ -62,7 +62,7 @@ struct TarUnpacker {
                 return header
             }
             guard header.size <= TarHeader.extensionBytesMaximum else {
-                throw TransferFailure("a tar header is too long")
+                throw FileTransferError("a tar header is too long")
             }
             let content: [UInt8] = try read(TarHeader.sizeRoundedToBlocks(header.size))
             try mappingTarError { () throws(TarFormatError) in
@@ -73,49 +73,49 @@ struct TarUnpacker {
 
     // MARK: Entries
 
-    private func components(of name: [UInt8]) throws(TransferFailure) -> [[UInt8]] {
-        let parts: [[UInt8]] = name.split(separator: WorkloadRoot.slash).map(Array.init)
+    private func components(of name: [UInt8]) throws(FileTransferError) -> [[UInt8]] {
+        let parts: [[UInt8]] = name.split(separator: WorkloadRootDirectory.slash).map(Array.init)
         guard !name.contains(0), !parts.contains(Array("..".utf8)) else {
-            throw TransferFailure("write", name, "the path is outside the target directory")
+            throw FileTransferError("write", name, "the path is outside the target directory")
         }
         return parts.filter { $0 != Array(".".utf8) }
     }
 
     /// Opens an entry's parent directory, creating it if the stream didn't include it.
-    private func openParent(of parts: [[UInt8]]) throws(TransferFailure) -> Int32 {
+    private func openParent(of parts: [[UInt8]]) throws(FileTransferError) -> Int32 {
         let flags: Int32 = Int32(MESH_PLACE_ONLY) | O_DIRECTORY
-        let path: [UInt8] = parts.dropLast().reduce(directory) { WorkloadRoot.joinPath($0, $1) }
+        let path: [UInt8] = parts.dropLast().reduce(directory) { WorkloadRootDirectory.joinPath($0, $1) }
         if let parent = try? root.open(path, flags) { return parent }
         var current: [UInt8] = directory
         for part in parts.dropLast() {
             let above: Int32 = try root.open(current, flags)
-            mkdirat(above, SystemText(part).cString, 0o755)
+            mkdirat(above, OSString(part).cString, 0o755)
             close(above)
-            current = WorkloadRoot.joinPath(current, part)
+            current = WorkloadRootDirectory.joinPath(current, part)
         }
         return try root.open(path, flags)
     }
 
-    private mutating func extractEntry(_ header: TarHeader) throws(TransferFailure) {
+    private mutating func extractEntry(_ header: TarHeader) throws(FileTransferError) {
         let parts: [[UInt8]] = try components(of: header.name)
         guard let last = parts.last else {
             guard header.kind == .directory else {
-                throw TransferFailure("a tar entry has no name")
+                throw FileTransferError("a tar entry has no name")
             }
             return
         }
-        let path: [UInt8] = parts.reduce(directory) { WorkloadRoot.joinPath($0, $1) }
+        let path: [UInt8] = parts.reduce(directory) { WorkloadRootDirectory.joinPath($0, $1) }
         guard let kind = header.kind, kind != .device else {
-            throw TransferFailure("create", path, "devices and sparse files aren't supported")
+            throw FileTransferError("create", path, "devices and sparse files aren't supported")
         }
-        let (parent, name): (Int32, [CChar]) = (try openParent(of: parts), SystemText(last).cString)
+        let (parent, name): (Int32, [CChar]) = (try openParent(of: parts), OSString(last).cString)
         defer { close(parent) }
-        func checkCreateResult(_ result: Int32) throws(TransferFailure) {
-            guard result >= 0 else { throw TransferFailure("create", path) }
+        func checkCreateResult(_ result: Int32) throws(FileTransferError) {
+            guard result >= 0 else { throw FileTransferError("create", path) }
         }
         // An existing entry is replaced instead of opened, so that nothing is written through a link.
         if kind != .directory, unlinkat(parent, name, 0) < 0, errno != ENOENT {
-            throw TransferFailure("replace", path)
+            throw FileTransferError("replace", path)
         }
         switch kind {
         case .directory:
@@ -131,29 +131,30 @@ struct TarUnpacker {
             let first: [[UInt8]] = try components(of: header.target)
             let other: Int32 = try openParent(of: first)
             defer { close(other) }
-            return try checkCreateResult(linkat(other, SystemText(first.last ?? []).cString, parent, name, 0))
-        case .link: try checkCreateResult(symlinkat(SystemText(header.target).cString, parent, name))
+            return try checkCreateResult(linkat(other, OSString(first.last ?? []).cString, parent, name, 0))
+        case .link: try checkCreateResult(symlinkat(OSString(header.target).cString, parent, name))
         case .pipe, .device: try checkCreateResult(mkfifoat(parent, name, mode_t(header.mode)))
         }
         if let (user, group) = owners(header) { fchownat(parent, name, user, group, AT_SYMLINK_NOFOLLOW) }
     }
 
-    private func extractFileContents(_ file: Int32, _ path: [UInt8], size: Int) throws(TransferFailure) {
+    private func extractFileContents(_ file: Int32, _ path: [UInt8], size: Int) throws(FileTransferError) {
         var remaining: Int = size
         while remaining > 0 {
             let bytes: [UInt8] = try read(min(remaining, 1 << 16))
-            guard FileBytes.write(bytes, to: file) else { throw TransferFailure("write", path) }
+            guard FileBytes.write(bytes, to: file) else { throw FileTransferError("write", path) }
             remaining -= bytes.count
         }
         _ = try read(TarHeader.sizeRoundedToBlocks(size) - size)
     }
 
-    private func setAttributes(of file: Int32, _ path: [UInt8], _ header: TarHeader) throws(TransferFailure) {
+    private func setAttributes(of file: Int32, _ path: [UInt8], _ header: TarHeader) throws(FileTransferError)
+    {
         // Ignore EINVAL, which means that the ID isn't mapped in the user namespace. The workload's root then owns the file.
         if let (user, group) = owners(header), fchown(file, user, group) < 0, errno != EINVAL {
-            throw TransferFailure("set the owner of", path)
+            throw FileTransferError("set the owner of", path)
         }
-        guard fchmod(file, mode_t(header.mode)) == 0 else { throw TransferFailure("set the mode of", path) }
+        guard fchmod(file, mode_t(header.mode)) == 0 else { throw FileTransferError("set the mode of", path) }
         let time = timespec(tv_sec: header.modified, tv_nsec: 0)
         futimens(file, [time, time])
     }

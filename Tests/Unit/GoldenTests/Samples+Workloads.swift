@@ -108,23 +108,24 @@ extension Samples {
         try add(
             "builder-report",
             [
-                NamespaceBuilderMessage.network(network), .dials, .packets, .initial(processID: 1),
+                BuilderToLauncherMessage.network(network), .dials, .packets, .initial(processID: 1),
                 .failed("f"),
             ],
-            write: { $0.encoded() }, read: NamespaceBuilderMessage.init)
+            write: { $0.encoded() }, read: BuilderToLauncherMessage.init)
         try add(
             "init-report",
             [
-                InitMessage.prepared, .failed("f"), .notExecuted(code: 2), .stopped(signal: 19), .continued,
+                InitToLauncherMessage.prepared, .failed("f"), .notExecuted(code: 2), .stopped(signal: 19),
+                .continued,
                 .ended(waitStatus: -1),
-            ], write: { $0.encoded() }, read: InitMessage.init)
+            ], write: { $0.encoded() }, read: InitToLauncherMessage.init)
         try add(
             "init-order",
             [
-                InitCommand.forward(signal: 2, value: nil), .forward(signal: 34, value: -1),
+                LauncherToInitCommand.forward(signal: 2, value: nil), .forward(signal: 34, value: -1),
                 .hangUp(signal: 1),
                 .serve,
-            ], write: { $0.encoded() }, read: InitCommand.init)
+            ], write: { $0.encoded() }, read: LauncherToInitCommand.init)
         try addProgramMessages()
     }
 

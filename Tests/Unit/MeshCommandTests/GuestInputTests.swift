@@ -135,8 +135,8 @@ struct GuestInputTests {
     private func configuration(_ options: String) throws(LaunchFailure) -> WorkloadConfiguration {
         let arguments = try LaunchArguments(
             parsing: ["--beside"] + options.split(separator: " ").map(String.init))
-        return try arguments.overrides.mergedConfiguration(
-            over: nil, command: arguments.command, nameSuffix: "abcdef")
+        return try arguments.overrides.effectiveConfiguration(
+            overriding: nil, command: arguments.command, nameSuffix: "abcdef")
     }
 
     @Test(

@@ -9,9 +9,9 @@ struct FileAndProcessTests {
         expectNone(
             #"\b(mesh_fork|vfork|posix_spawnp?|popen|mesh_clone)\("#, use: "ChildProcess",
             except: [
-                "EarlyLaunchResources": "clones into a new user namespace",
+                "EarlySidecarAndDirectory": "clones into a new user namespace",
                 "NamespaceBuilder": "clones a sibling into new namespaces",
-                "InitProcess": "clones into new user and mount namespaces",
+                "WorkloadInitProcess": "clones into new user and mount namespaces",
                 "ExecRequestServer": "clones as the init does for the main program",
                 "ProgramPIDNamespace": "clones into a pid namespace",
             ])
@@ -24,7 +24,7 @@ struct FileAndProcessTests {
             #"(?<!DurableFileOperations\.)\brename(at)?\((AT_FDCWD, )?[^,]*(draft|fresh|new|temporary|tmp)"#,
             use: "FileBytes.replace or DurableFileOperations.rename",
             except: [
-                "LaunchAsUser": "a directory below /run, which no disk holds",
+                "UserSwitcher": "a directory below /run, which no disk holds",
                 "TrustDomainStorage": "a directory of keys, whose sync must not be passed over",
 
                 "CaddySupervisor": "moves a file into Caddy's directory, where nothing may be opened",

@@ -9,7 +9,7 @@
 //               /access       the logins and the proxy for `update:`; see `RegistryCredentialStore`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       incomplete transfers
-//               /changes      workloads' changes to their images' files; see `ImageChanges` and `OrphanedLayerCleanup`
+//               /changes      workloads' changes to their images' files; see `ImageWritableLayer` and `OrphanedLayerCleanup`
 //   STATE/volumes/NAMESPACE/NAME      a volume; for a bind mount on its original host, a link to the user's directory
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy

@@ -28,7 +28,9 @@ struct ConfigurationOverridesTests {
     @Test("without flags the config file is used unchanged")
     func fileAlone() throws {
         let file = try file { $0.serves = [ServicePort(80, .tcp)] }
-        #expect(try overrides().mergedConfiguration(over: file, command: [], nameSuffix: "abc123") == file)
+        #expect(
+            try overrides().effectiveConfiguration(overriding: file, command: [], nameSuffix: "abc123")
+                == file)
     }
 
     @Test("single values override, lists extend without repeating")
@@ -42,8 +44,8 @@ struct ConfigurationOverridesTests {
         let overrides = try overrides(
             "--workload-version=2", "--serve=80", "--serve=81", "--socket=/run/b", "--call=db",
             "--call=other/db:5432")
-        let merged = try overrides.mergedConfiguration(
-            over: file, command: ["caddy", "run"], nameSuffix: "abc123")
+        let merged = try overrides.effectiveConfiguration(
+            overriding: file, command: ["caddy", "run"], nameSuffix: "abc123")
         #expect(merged.version == "2")
         #expect(merged.datapath == .veth)
         #expect(merged.command == ["caddy", "run"])
@@ -61,7 +63,7 @@ struct ConfigurationOverridesTests {
             $0.accepts = [WorkloadConfiguration.InboundAccessRule(from: from, ports: [80])]
         }
         let merged = try overrides("--accept=client:81")
-            .mergedConfiguration(over: file, command: [], nameSuffix: "abc123")
+            .effectiveConfiguration(overriding: file, command: [], nameSuffix: "abc123")
         #expect(merged.accepts == [WorkloadConfiguration.InboundAccessRule(from: from, ports: [81])])
     }
 
@@ -74,8 +76,8 @@ struct ConfigurationOverridesTests {
             ("api", nil, false, "default/api", true), (nil, "other", false, "other/nginx-abc123", false),
         ] as [(String?, String?, Bool, String, Bool)])
     func names(name: String?, namespace: String?, hasFile: Bool, expected: String, isNamed: Bool) throws {
-        let merged = try named(name, namespace).mergedConfiguration(
-            over: hasFile ? file() : nil, command: ["/usr/sbin/nginx"], nameSuffix: "abc123")
+        let merged = try named(name, namespace).effectiveConfiguration(
+            overriding: hasFile ? file() : nil, command: ["/usr/sbin/nginx"], nameSuffix: "abc123")
         #expect(merged.workload.description == expected)
         #expect(merged.isNamed == isNamed)
     }
@@ -89,7 +91,7 @@ struct ConfigurationOverridesTests {
             ("a" + String(repeating: "-", count: 80), "a-abc123"),
         ])
     func madeUp(program: String, expected: String) {
-        let name = ConfigurationOverrides.generatedName(program: program, suffix: "abc123")
+        let name = ConfigurationOverrides.generateWorkloadName(program: program, suffix: "abc123")
         #expect(name == expected)
         #expect(WorkloadName.isDNSLabel(name))
     }
@@ -103,7 +105,8 @@ struct ConfigurationOverridesTests {
         ] as [(String, String?, [String], String)])
     func refused(name: String, namespace: String?, command: [String], message: String) {
         let failure = #expect(throws: LaunchFailure.self) {
-            try named(name, namespace).mergedConfiguration(over: nil, command: command, nameSuffix: "abc123")
+            try named(name, namespace).effectiveConfiguration(
+                overriding: nil, command: command, nameSuffix: "abc123")
         }
         #expect(failure?.description.contains(message) == true, "\(failure?.description ?? "")")
     }
@@ -112,7 +115,7 @@ struct ConfigurationOverridesTests {
     func unnamedServer() {
         let failure = #expect(throws: LaunchFailure.self) {
             try overrides("--serve=80")
-                .mergedConfiguration(over: nil, command: ["x"], nameSuffix: "abc123")
+                .effectiveConfiguration(overriding: nil, command: ["x"], nameSuffix: "abc123")
         }
         #expect(failure?.description == "serving 80/tcp requires a workload name; add --name NAME")
     }
@@ -120,8 +123,8 @@ struct ConfigurationOverridesTests {
     @Test("an accept needs a port that is served")
     func acceptWithoutServe() {
         let failure = #expect(throws: LaunchFailure.self) {
-            try overrides("--name=web", "--serve=80", "--accept=client:81").mergedConfiguration(
-                over: nil, command: ["x"], nameSuffix: "abc123")
+            try overrides("--name=web", "--serve=80", "--accept=client:81").effectiveConfiguration(
+                overriding: nil, command: ["x"], nameSuffix: "abc123")
         }
         #expect(failure?.description.contains("81") == true)
     }
@@ -129,15 +132,15 @@ struct ConfigurationOverridesTests {
     @Test("a configuration that is only printed needs no command")
     func printed() throws {
         let flags = try overrides("--name=web", "--serve=80")
-        let printed = try flags.mergedConfiguration(
-            over: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
+        let printed = try flags.effectiveConfiguration(
+            overriding: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
         #expect(printed.workload.description == "default/web")
         #expect(printed.command.isEmpty && printed.serves == [ServicePort(80, .tcp)])
         #expect(throws: LaunchFailure.self) {
-            try flags.mergedConfiguration(over: nil, command: [], nameSuffix: "abc123")
+            try flags.effectiveConfiguration(overriding: nil, command: [], nameSuffix: "abc123")
         }
-        let unnamed = try overrides().mergedConfiguration(
-            over: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
+        let unnamed = try overrides().effectiveConfiguration(
+            overriding: nil, command: [], nameSuffix: "abc123", requiresCommand: false)
         #expect(unnamed.workload.description == "default/workload-abc123" && !unnamed.isNamed)
     }
 
@@ -147,14 +150,14 @@ struct ConfigurationOverridesTests {
             "--name=web", "--serve=80", "--accept=spiffe://example.org/ns/shop/w/client:80",
             "--call=spiffe://example.org/ns/shop/w/db:5432")
         #expect(flags.includesTrustDomain)
-        let merged = try flags.mergedConfiguration(
-            over: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "example.org")
+        let merged = try flags.effectiveConfiguration(
+            overriding: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "example.org")
         #expect(merged.accepts.map(\.from.description) == ["shop/client"])
         #expect(merged.accepts.map(\.ports) == [[80]])
         #expect(merged.calls.map(\.target.description) == ["shop/db"])
         let failure = #expect(throws: LaunchFailure.self) {
-            try flags.mergedConfiguration(
-                over: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "else")
+            try flags.effectiveConfiguration(
+                overriding: nil, command: ["x"], nameSuffix: "abc123", trustDomain: "else")
         }
         #expect(failure?.description.contains("is in the trust domain \"example.org\"") == true)
         #expect(try !overrides("--call=shop/db").includesTrustDomain)
@@ -172,9 +175,11 @@ struct ConfigurationOverridesTests {
         let fitting = probe + String(repeating: "a", count: room)
         #expect(try size(fitting) == Limits.configurationBytesMaximum)
         let overrides = try overrides("--name=web")
-        _ = try overrides.mergedConfiguration(over: nil, command: ["x", fitting], nameSuffix: "abc123")
+        _ = try overrides.effectiveConfiguration(
+            overriding: nil, command: ["x", fitting], nameSuffix: "abc123")
         #expect(throws: LaunchFailure.self) {
-            try overrides.mergedConfiguration(over: nil, command: ["x", fitting + "a"], nameSuffix: "abc123")
+            try overrides.effectiveConfiguration(
+                overriding: nil, command: ["x", fitting + "a"], nameSuffix: "abc123")
         }
     }
 }

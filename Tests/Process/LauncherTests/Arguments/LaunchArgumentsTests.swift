@@ -22,8 +22,8 @@ struct LaunchArgumentsTests {
             """)
         #expect(arguments.action == .launch)
         #expect(arguments.configurationFile == "web.yaml")
-        let configuration = try arguments.overrides.mergedConfiguration(
-            over: nil, command: arguments.command, nameSuffix: "abc123")
+        let configuration = try arguments.overrides.effectiveConfiguration(
+            overriding: nil, command: arguments.command, nameSuffix: "abc123")
         #expect(configuration.workload.description == "shop/web")
         #expect(configuration.version == "1.4.2")
         #expect(configuration.user == .keep)
@@ -114,7 +114,9 @@ struct LaunchArgumentsTests {
         let keys = ConfigurationKey.all.compactMap(\.flag?.name)
         #expect(keys.count == 29)
         for name in keys + LaunchOption.all.map(\.name) {
-            #expect(Usage.text.contains("\n  \(name) ") || Usage.text.contains("\n  \(name)\n"), "\(name)")
+            #expect(
+                LauncherUsageText.text.contains("\n  \(name) ")
+                    || LauncherUsageText.text.contains("\n  \(name)\n"), "\(name)")
             // Without a value, an option that wants one says so; it is never unknown.
             do throws(LaunchFailure) {
                 _ = try LaunchArguments(parsing: [name])
@@ -122,6 +124,6 @@ struct LaunchArgumentsTests {
                 #expect(error.description == "\(name) requires a value; see mesh-launch --help")
             }
         }
-        #expect(Usage.text.split(separator: "\n").allSatisfy { $0.count <= 110 })
+        #expect(LauncherUsageText.text.split(separator: "\n").allSatisfy { $0.count <= 110 })
     }
 }

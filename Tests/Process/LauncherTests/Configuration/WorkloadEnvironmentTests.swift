@@ -5,7 +5,7 @@ import Testing
 @Suite("The workload's environment")
 struct WorkloadEnvironmentTests {
     private func prepared(_ variables: [String], hasState: Bool = false, notify: String? = nil) -> [String] {
-        var environment = WorkloadEnvironment(variables.map { SystemText($0) })
+        var environment = WorkloadEnvironment(variables.map { OSString($0) })
         environment.applySandboxOverrides(hasState: hasState, notifySocket: notify)
         return environment.variables.map(\.description)
     }
@@ -13,7 +13,7 @@ struct WorkloadEnvironmentTests {
     @Test("the environment keeps its raw bytes, order, duplicates and entries without an equals sign")
     func bytes() {
         let variables = [
-            SystemText(Array("A=caf".utf8) + [0xE9]), SystemText("B"), SystemText("A=2"), SystemText("=C"),
+            OSString(Array("A=caf".utf8) + [0xE9]), OSString("B"), OSString("A=2"), OSString("=C"),
         ]
         var environment = WorkloadEnvironment(variables)
         environment.applySandboxOverrides(hasState: false, notifySocket: nil)

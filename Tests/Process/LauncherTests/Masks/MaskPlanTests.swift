@@ -5,7 +5,7 @@ import Testing
 @Suite("Mask plans")
 struct MaskPlanTests {
     /// A file tree: real paths with their kinds, and links.
-    private static let tree: [String: MaskPlan.PathKind] = [
+    private static let tree: [String: PathMaskPlan.PathFileType] = [
         "/run/mesh": .directory, "/run/dbus": .directory, "/run/user/1000": .directory,
         "/run/user/1000/mesh": .directory,
         "/run/docker.sock": .file, "/run/user/1000/podman.sock": .file, "/srv/adam/.config/mesh": .directory,
@@ -13,15 +13,15 @@ struct MaskPlanTests {
         "/srv/adam/.config/mesh/web.yaml": .file,
     ]
 
-    private static func look(_ path: String) -> (path: String, kind: MaskPlan.PathKind)? {
+    private static func look(_ path: String) -> (path: String, kind: PathMaskPlan.PathFileType)? {
         let real = path.hasPrefix("/var/run/") ? String(path.dropFirst(4)) : path
         return tree[real].map { (real, $0) }
     }
 
     private func plan(
         _ candidates: [String], file: String? = nil, sockets: [String] = []
-    ) throws -> MaskPlan {
-        try MaskPlan(
+    ) throws -> PathMaskPlan {
+        try PathMaskPlan(
             candidates: candidates, configurationFile: file, sockets: sockets, look: MaskPlanTests.look)
     }
 
@@ -39,7 +39,7 @@ struct MaskPlanTests {
 
     @Test("the root directory is never masked")
     func rootDirectory() throws {
-        let plan = try MaskPlan(candidates: ["/x"], configurationFile: nil, sockets: []) { _ in
+        let plan = try PathMaskPlan(candidates: ["/x"], configurationFile: nil, sockets: []) { _ in
             ("/", .directory)
         }
         #expect(plan.directories.isEmpty)
@@ -48,15 +48,21 @@ struct MaskPlanTests {
     @Test("a mask hides what is below it, and no neighbour of a similar name")
     func hides() throws {
         let plan = try plan(["/run/mesh", "/run/docker.sock"])
-        #expect(plan.hides("/run/mesh") && plan.hides("/run/mesh/a/b") && plan.hides("/run/docker.sock"))
-        #expect(!plan.hides("/run/mesh2") && !plan.hides("/run") && !plan.hides("/run/docker.sock.old"))
+        #expect(
+            plan.isPathMasked("/run/mesh") && plan.isPathMasked("/run/mesh/a/b")
+                && plan.isPathMasked("/run/docker.sock"))
+        #expect(
+            !plan.isPathMasked("/run/mesh2") && !plan.isPathMasked("/run")
+                && !plan.isPathMasked("/run/docker.sock.old"))
     }
 
     @Test("a config file is read-only where it can be seen, and stays hidden under a mask")
     func configurationFile() throws {
         let seen = try plan(["/srv/adam/.config/mesh"], file: "/srv/adam/web.yaml")
         #expect(
-            seen.binds == [MaskPlan.Bind("/srv/adam/web.yaml", at: "/srv/adam/web.yaml", isReadOnly: true)])
+            seen.binds == [
+                PathMaskPlan.BindMount("/srv/adam/web.yaml", at: "/srv/adam/web.yaml", isReadOnly: true)
+            ])
         #expect(try plan(["/srv/adam/.config/mesh"], file: "/srv/adam/.config/mesh/web.yaml").binds.isEmpty)
     }
 
@@ -64,14 +70,14 @@ struct MaskPlanTests {
     func sockets() throws {
         let bus = "/run/dbus/system_bus_socket"
         let admitted = try plan(["/run/dbus"], sockets: ["/var" + bus, "/srv/app.sock"])
-        #expect(admitted.binds == [MaskPlan.Bind(bus, at: bus, isReadOnly: false)])
+        #expect(admitted.binds == [PathMaskPlan.BindMount(bus, at: bus, isReadOnly: false)])
         let failure = #expect(throws: LaunchFailure.self) { try plan([], sockets: ["/run/absent"]) }
         #expect(failure?.description.contains("/run/absent does not exist") == true)
     }
 
     @Test("the mask candidates include mesh's own directories and the host's session and daemon sockets")
     func candidates() {
-        let user = MaskPlan.pathsToMask(
+        let user = PathMaskPlan.pathsToMask(
             meshDirectories: ["/a", "/b"], sessionDirectory: "/run/session", tmuxDirectories: ["/tmp/tmux-0"])
         for place in [
             "/a", "/b", "/run/session", "/run/user", "/tmp/tmux-0", "/run/mesh", "/run/dbus",

@@ -8,8 +8,8 @@ import Workloads
 struct NameFilesTests {
     private func hosts(_ file: String, host: String, hasState: Bool = false) throws -> [String] {
         let workload = try WorkloadName(namespace: "shop", name: "web")
-        let text = ResolverFiles.hostsFile(
-            workload, address: 0xC612_2A07, hostName: host, systemHostsFile: Array(file.utf8),
+        let text = ResolverFiles.makeEtcHosts(
+            for: workload, address: 0xC612_2A07, hostName: host, systemHostsFile: Array(file.utf8),
             hasState: hasState)
         return text.split(separator: "\n").map(String.init)
     }
@@ -60,7 +60,7 @@ struct NameFilesTests {
     func resolver() {
         let file =
             "# made by hand\nnameserver 10.0.0.1\nsearch example.com corp.example\noptions edns0 timeout:30\n"
-        let text = ResolverFiles.resolvConf(host: Array(file.utf8))
+        let text = ResolverFiles.makeResolvConf(hostResolvConf: Array(file.utf8))
         #expect(
             text == """
                 nameserver 198.18.0.53
@@ -73,14 +73,15 @@ struct NameFilesTests {
         #expect(WorkloadResolvConf.isWorkloadResolvConf(Array(text.utf8)))
         #expect(!WorkloadResolvConf.isWorkloadResolvConf(Array(file.utf8)))
         #expect(
-            ResolverFiles.resolvConf(host: [])
+            ResolverFiles.makeResolvConf(hostResolvConf: [])
                 == "nameserver 198.18.0.53\noptions timeout:2 attempts:5 ndots:0\noptions timeout:5 timeout:2\n"
         )
     }
 
     @Test("a program waits long enough for the host's second name server")
     func secondServer() {
-        let text = ResolverFiles.resolvConf(host: Array("nameserver 10.0.0.1\nnameserver 10.0.0.2\n".utf8))
+        let text = ResolverFiles.makeResolvConf(
+            hostResolvConf: Array("nameserver 10.0.0.1\nnameserver 10.0.0.2\n".utf8))
         #expect(text.hasSuffix("\noptions timeout:7 timeout:2\n"))
     }
 }

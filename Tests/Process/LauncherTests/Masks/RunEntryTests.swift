@@ -6,19 +6,25 @@ import Testing
         "each side gets the other's changes, the host wins a conflict, and a removal never wins over a new entry"
     )
     func actions() {
-        let both = RunEntryInodes(host: 1, view: 1)
-        let cases: [(last: RunEntryInodes, now: RunEntryInodes, action: RunEntryInodes.SyncAction)] = [
-            (both, both, .none), (both, RunEntryInodes(), .none),
-            (RunEntryInodes(), RunEntryInodes(host: 1), .show),
-            (both, RunEntryInodes(host: 2, view: 1), .show),
-            (both, RunEntryInodes(host: 2, view: 3), .show), (both, RunEntryInodes(host: 2), .show),
-            (both, RunEntryInodes(view: 1), .remove), (both, RunEntryInodes(host: 1), .withdraw),
-            (RunEntryInodes(), RunEntryInodes(view: 1), .export),
-            (both, RunEntryInodes(host: 1, view: 2), .export),
-            (both, RunEntryInodes(view: 2), .export),
-            // A mount point has a number of its own.
-            (RunEntryInodes(host: 1, view: 9), RunEntryInodes(host: 1, view: 9), .none),
-        ]
+        let both = RunDirectoryEntryInodes(host: 1, view: 1)
+        let cases:
+            [(
+                last: RunDirectoryEntryInodes, now: RunDirectoryEntryInodes,
+                action: RunDirectoryEntryInodes.SyncAction
+            )] = [
+                (both, both, .none), (both, RunDirectoryEntryInodes(), .none),
+                (RunDirectoryEntryInodes(), RunDirectoryEntryInodes(host: 1), .show),
+                (both, RunDirectoryEntryInodes(host: 2, view: 1), .show),
+                (both, RunDirectoryEntryInodes(host: 2, view: 3), .show),
+                (both, RunDirectoryEntryInodes(host: 2), .show),
+                (both, RunDirectoryEntryInodes(view: 1), .remove),
+                (both, RunDirectoryEntryInodes(host: 1), .withdraw),
+                (RunDirectoryEntryInodes(), RunDirectoryEntryInodes(view: 1), .export),
+                (both, RunDirectoryEntryInodes(host: 1, view: 2), .export),
+                (both, RunDirectoryEntryInodes(view: 2), .export),
+                // A mount point has a number of its own.
+                (RunDirectoryEntryInodes(host: 1, view: 9), RunDirectoryEntryInodes(host: 1, view: 9), .none),
+            ]
         for (last, now, action) in cases {
             #expect(now.syncAction(since: last) == action, "\(last), then \(now)")
         }
@@ -42,7 +48,7 @@ import Testing
                 (99, 10, nil, true, false),
             ]
         for (modified, changed, ownWrite, isGated, isKept) in cases {
-            let removal = RunDeletionTimes(
+            let removal = DeletedRunFileTimestamps(
                 modified: modified, changed: changed, viewModified: 10, ownWrite: ownWrite,
                 knowsOwnWrites: isGated)
             #expect(removal.isFollowedByWrite == isKept, "\(removal)")

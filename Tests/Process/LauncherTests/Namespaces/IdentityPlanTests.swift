@@ -8,7 +8,7 @@ struct IdentityPlanTests {
 
     @Test("--user keep maps the caller to root in the outer namespace, and back to itself in the inner one")
     func keep() {
-        let plan = IDMappingPlan.keepingCallerIDs(user: 1000, group: 100)
+        let plan = IDMappingPlan.mappingOnlyCallerIDs(user: 1000, group: 100)
         #expect(IDMappingPlan.mapFileText(plan.users) == "0 1000 1\n")
         #expect(IDMappingPlan.mapFileText(plan.groups) == "0 100 1\n")
         #expect(IDMappingPlan.mapFileText(plan.innerUsers) == "1000 0 1\n")

@@ -7,7 +7,7 @@ import Workloads
 @Suite("Network plans")
 struct NetworkPlanTests {
     /// 198.18.42.7 and fd11:2233:4455::2a07
-    static let own = WorkloadAddresses(
+    static let own = WorkloadVirtualIPs(
         v4: 0xC612_2A07,
         v6: VirtualAddressTable.ipv6Address(
             for: 0xC612_2A07,

@@ -7,7 +7,7 @@ import Workloads
 @testable import Launcher
 
 /// A kernel that refuses what it is told to, and writes down what was asked of it.
-private struct ScriptedMaker: NetworkMaker {
+private struct ScriptedMaker: NetworkConfigurator {
     var refusesVeth = false
     var refusesTAP = false
     var hasIPv6 = true
@@ -56,8 +56,8 @@ struct NetworkSetupTests {
     private func make(
         _ wanted: WorkloadConfiguration.Datapath, _ maker: inout ScriptedMaker
     ) throws -> SidecarNetworkSetup {
-        try NetworkSetup.createNetworks(
-            wanted, addresses: NetworkPlanTests.own, pingGroups: 0...0, using: &maker)
+        try NetworkSetup.createNetworkNamespaces(
+            datapath: wanted, addresses: NetworkPlanTests.own, pingGroups: 0...0, using: &maker)
     }
 
     private func refusal(

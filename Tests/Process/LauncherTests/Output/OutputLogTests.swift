@@ -22,8 +22,8 @@ struct OutputLogTests {
 
         deinit { try? FileManager.default.removeItem(atPath: paths.state) }
 
-        func log(_ keeping: OutputRetention = OutputRetention()) throws -> OutputLog {
-            try OutputLog(
+        func log(_ keeping: OutputRetention = OutputRetention()) throws -> ProgramOutputLogger {
+            try ProgramOutputLogger(
                 try RotatingLogFiles(try OutputLogTests.web(), keeping, in: paths, owner: geteuid()))
         }
 
@@ -65,11 +65,11 @@ struct OutputLogTests {
             Array("no end".utf8),
         ] {
             #expect(write(log.writers[0], text, text.count) == text.count)
-            while log.readStream(0) {}
+            while log.copyPipeOutputToLog(streamIndex: 0) {}
         }
         #expect(write(log.writers[1], "error\n", 6) == 6)
         for writer in log.writers { close(writer) }
-        log.logOutcome(.workload(waitStatus: 3 << 8, failure: nil))
+        log.logLaunchOutcome(.workload(waitStatus: 3 << 8, failure: nil))
         #expect(log.readers == [-1, -1])
         let lines = try place.lines()
         let expected =
@@ -90,9 +90,9 @@ struct OutputLogTests {
         let text = Array((0..<1_000).map { "line \($0)\n" }.joined().utf8)
         for _ in 0..<40 {
             #expect(write(log.writers[0], text, text.count) == text.count)
-            while log.readStream(0) {}
+            while log.copyPipeOutputToLog(streamIndex: 0) {}
         }
-        log.logOutcome(.signal(SIGTERM))
+        log.logLaunchOutcome(.signal(SIGTERM))
         let content = try place.files()
         #expect(content.count == Int(files))
         #expect(content.allSatisfy { $0.count <= size && $0.last == UInt8(ascii: "\n") })
@@ -110,7 +110,7 @@ struct OutputLogTests {
         for text in ["first\n", "second\n"] {
             var log = try place.log()
             #expect(write(log.writers[0], text, text.utf8.count) == text.utf8.count)
-            log.readStream(0)
+            log.copyPipeOutputToLog(streamIndex: 0)
             let path = "\(place.paths.logDirectory(try Self.web()))/0/\(MeshPaths.outputName)"
             let file = open(path, O_WRONLY | O_APPEND)
             _ = write(file, "2026", 4)

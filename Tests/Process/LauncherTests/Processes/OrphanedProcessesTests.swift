@@ -7,7 +7,7 @@ struct OrphanedProcessesTests {
     private func text(_ program: String, _ names: String..., isDetached: Bool = true) -> String {
         let left = OrphanedProcesses(program: program)
         return left.warningText(
-            left.excludingHelperDaemons(names.map { .init(name: $0, isDetached: isDetached) })) ?? ""
+            left.excludingOnDemandDaemons(names.map { .init(name: $0, isDetached: isDetached) })) ?? ""
     }
 
     @Test("the warning for a known daemon names the option that keeps it in the foreground")

@@ -6,15 +6,15 @@ import Testing
 @Suite struct PacketTests {
     @Test("init's last report arrives although init has exited with an order unread")
     func lastReport() throws {
-        let (launcher, initial) = try Packet.makeSocketPair()
+        let (launcher, initial) = try UnixSocketPacket.makeSocketPair()
         defer { close(launcher) }
-        Packet.send(InitCommand.serve.encoded(), to: launcher)
-        Packet.send(InitMessage.ended(waitStatus: 3 << 8).encoded(), to: initial)
+        UnixSocketPacket.send(LauncherToInitCommand.serve.encoded(), to: launcher)
+        UnixSocketPacket.send(InitToLauncherMessage.ended(waitStatus: 3 << 8).encoded(), to: initial)
         close(initial)
-        guard case .packet(let packet) = Packet.receive(from: launcher) else {
+        guard case .packet(let packet) = UnixSocketPacket.receive(from: launcher) else {
             Issue.record("the report is lost")
             return
         }
-        #expect(InitMessage(packet.bytes) == .ended(waitStatus: 3 << 8))
+        #expect(InitToLauncherMessage(packet.bytes) == .ended(waitStatus: 3 << 8))
     }
 }

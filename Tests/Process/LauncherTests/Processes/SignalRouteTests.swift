@@ -13,43 +13,46 @@ struct SignalRouteTests {
         "terminal-generated signals aren't forwarded, since the whole process group gets them",
         arguments: [SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH])
     func terminal(signal: Int32) {
-        #expect(SignalAction(signal: signal, code: SignalRouteTests.kernel) == .ignore)
-        #expect(SignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
+        #expect(LauncherSignalAction(signal: signal, code: SignalRouteTests.kernel) == .ignore)
+        #expect(LauncherSignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
     }
 
     @Test(
         "what kill(2) and sigqueue(3) send is forwarded",
         arguments: (1...64).filter { $0 != SIGKILL && $0 != SIGSTOP })
     func sent(signal: Int32) {
-        #expect(SignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
-        #expect(SignalAction(signal: signal, code: SignalRouteTests.queue) == .forward)
+        #expect(LauncherSignalAction(signal: signal, code: SignalRouteTests.user) == .forward)
+        #expect(LauncherSignalAction(signal: signal, code: SignalRouteTests.queue) == .forward)
     }
 
     @Test("SIGCHLD triggers reaping, and a kernel SIGHUP is forwarded only to a workload outside the group")
     func special() {
-        #expect(SignalAction(signal: SIGCHLD, code: 1) == .reap)
-        #expect(SignalAction(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
-        #expect(SignalAction(signal: SIGALRM, code: SignalRouteTests.kernel) == .forward)
-        #expect(SignalAction(signal: SIGXCPU, code: SignalRouteTests.kernel) == .forward)
+        #expect(LauncherSignalAction(signal: SIGCHLD, code: 1) == .reap)
+        #expect(LauncherSignalAction(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
+        #expect(LauncherSignalAction(signal: SIGALRM, code: SignalRouteTests.kernel) == .forward)
+        #expect(LauncherSignalAction(signal: SIGXCPU, code: SignalRouteTests.kernel) == .forward)
     }
 
     @Test("a direct signal cancels its echo once, within the window")
     func directSignals() {
-        var direct = RecentGroupSignals()
+        var direct = RecentProcessGroupSignals()
         func consume(_ signal: Int32, at time: UInt64) -> Bool { direct.consumeDuplicate(signal, at: time) }
         #expect(!consume(SIGTERM, at: 0))
         direct.record(SIGTERM, at: 1000)
         #expect(!consume(SIGINT, at: 1000))
-        #expect(consume(SIGTERM, at: 1000 + RecentGroupSignals.window))
-        #expect(!consume(SIGTERM, at: 1000 + RecentGroupSignals.window), "once")
+        #expect(consume(SIGTERM, at: 1000 + RecentProcessGroupSignals.window))
+        #expect(!consume(SIGTERM, at: 1000 + RecentProcessGroupSignals.window), "once")
         direct.record(SIGTERM, at: 5000)
-        #expect(!consume(SIGTERM, at: 5001 + RecentGroupSignals.window), "too late")
+        #expect(!consume(SIGTERM, at: 5001 + RecentProcessGroupSignals.window), "too late")
     }
 
     @Test("signals are classified by whether they terminate or stop a process by default")
     func defaults() {
-        #expect(SignalAction.terminatesByDefault(SIGTERM) && SignalAction.terminatesByDefault(40))
-        #expect(!SignalAction.terminatesByDefault(SIGWINCH) && !SignalAction.terminatesByDefault(SIGTSTP))
-        #expect(SignalAction.stopsByDefault(SIGTSTP) && !SignalAction.stopsByDefault(SIGTERM))
+        #expect(
+            LauncherSignalAction.terminatesByDefault(SIGTERM) && LauncherSignalAction.terminatesByDefault(40))
+        #expect(
+            !LauncherSignalAction.terminatesByDefault(SIGWINCH)
+                && !LauncherSignalAction.terminatesByDefault(SIGTSTP))
+        #expect(LauncherSignalAction.stopsByDefault(SIGTSTP) && !LauncherSignalAction.stopsByDefault(SIGTERM))
     }
 }

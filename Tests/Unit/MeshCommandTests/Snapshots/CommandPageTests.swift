@@ -90,7 +90,8 @@ struct CommandPageTests {
         let sections = CommandList.allCommands().map {
             section($0.words, Help($0.command), common: common.map { $0.term + $0.meaning })
         }
-        return opening + table(common) + sections.joined() + "## mesh-launch\n\n```\n\(Usage.text)```\n"
+        return opening + table(common) + sections.joined()
+            + "## mesh-launch\n\n```\n\(LauncherUsageText.text)```\n"
     }
 
     @Test("docs/reference/cli.md says what the help says")

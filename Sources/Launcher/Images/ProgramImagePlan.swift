@@ -1,0 +1,82 @@
+// The file system of a program that has its own image, in a workload with several programs.
+//
+// The init process builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). Init retains that tree, and
+// a locked copy of the tree in the inner user namespace B, for all runs of the program. A program that runs as PID 1 creates its
+// own copy for each run (`ProgramPIDNamespace`). The program shares the workload's network and hostname.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+/// The launch settings of a program that has its own image: the image's plan, the command and the environment.
+struct ProgramImagePlan {
+    let name: String
+    @Boxed private(set) var image: ImageLaunchPlan
+    let command: [OSString]
+    let environment: [OSString]
+}
+
+/// A directory in memory that several programs share.
+struct SharedMemoryDirectory: Equatable {
+    let path: String
+    /// The directory's size limit in bytes, or 0 if none is set.
+    let bytes: UInt64
+
+    /// Returns the workload's shared memory directories, each once, with the largest requested size.
+    static func sharedDirectories(of configuration: WorkloadConfiguration, under directory: String)
+        -> [SharedMemoryDirectory]
+    {
+        var sizes: [String: UInt64] = [:]
+        for volume in configuration.images.flatMap(\.volumes) {
+            guard case .memory(let bytes) = volume.source, !volume.sharing.isEmpty, !volume.isDockerSocket,
+                volume.scratch == nil
+            else { continue }
+            sizes[volume.sharing] = max(sizes[volume.sharing] ?? 0, bytes)
+        }
+        return sizes.sorted { $0.key < $1.key }.map {
+            SharedMemoryDirectory(path: directoryPath($0.key, in: directory), bytes: $0.value)
+        }
+    }
+
+    static func directoryPath(_ name: String, in directory: String) -> String {
+        "\(directory)/memory-\(name)"
+    }
+}
+
+extension ProgramImagePlan {
+    /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's, which locks its mounts. This runs
+    /// in a child process, because a process can't return to the outer namespace.
+    func makeLockedMountNamespace(copying unlocked: Int32, inUserNamespace user: Int32) throws(LaunchFailure)
+        -> Int32
+    {
+        let (own, childs) = try UnixSocketPacket.makeSocketPair()
+        defer { close(own) }
+        let child: pid_t = try ProgramSpawner.fork("a process", parentDeathSignal: SIGKILL) {
+            do throws(LaunchFailure) {
+                try MountSetup.enterMountNamespace(unlocked)
+                try checked(
+                    mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "cannot enter the workload's namespaces"
+                )
+                try MountSetup.unshareMountNamespace()
+                UnixSocketPacket.send(
+                    [0], descriptors: [try ProgramPIDNamespace.openOwnNamespace(ofType: "mnt")], to: childs)
+                _exit(0)
+            } catch {
+                UnixSocketPacket.send(Array("\(name): \(error)".utf8), to: childs)
+                _exit(ExitCode.ownFailure)
+            }
+        }
+        close(childs)
+        let answer = UnixSocketPacket.receive(from: own)
+        ChildProcess.wait(for: child)
+        guard case .packet(let packet) = answer else {
+            throw LaunchFailure("cannot set up the file system of \(name)", fix: "see mesh check")
+        }
+        guard let copy = packet.descriptors.first else {
+            throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")
+        }
+        return copy
+    }
+}
