@@ -31,7 +31,7 @@ final class ChildProcessChannel {
     let descriptor: Int32
     /// Whether any data has been received on this channel.
     private(set) var hasReceived = false
-    private var output = ChunkedByteQueue()
+    private var output = ChunkedSendQueue()
     private(set) var leaving: [Int32] = []
     private var input: [UInt8] = []
     private var start = 0
@@ -79,7 +79,7 @@ final class ChildProcessChannel {
             }
             if sent < 0, [EAGAIN, ENOBUFS, ETOOMANYREFS].contains(errno) { return false }
             // Discard the output, because the other end has closed. `readAvailable` reports that.
-            if sent < 0 { output = ChunkedByteQueue() }
+            if sent < 0 { output = ChunkedSendQueue() }
             for other in leaving.prefix(count) { close(other) }
             leaving.removeFirst(count)
         }
@@ -119,7 +119,7 @@ final class ChildProcessChannel {
     func nextFrame() throws(MalformedFrameError) -> Frame? {
         guard arrived.count <= Limits.childChannelDescriptorsMaximum else { throw MalformedFrameError() }
         while input.count - start >= 4 {
-            let count = lengthPrefix(at: start)
+            let count = readLengthPrefix(at: start)
             guard count <= Limits.childChannelFrameMaximum else { throw MalformedFrameError() }
             let end = start + 4 + count
             guard end <= input.count else { break }
@@ -128,10 +128,10 @@ final class ChildProcessChannel {
             var frame = Frame(input[start + 4])
             var at = start + 5
             while at < end {
-                guard at + 4 <= end, lengthPrefix(at: at) <= end - at - 4, frame.fields.count < 32 else {
+                guard at + 4 <= end, readLengthPrefix(at: at) <= end - at - 4, frame.fields.count < 32 else {
                     throw MalformedFrameError()
                 }
-                let next = at + 4 + lengthPrefix(at: at)
+                let next = at + 4 + readLengthPrefix(at: at)
                 frame.fields.append(Array(input[at + 4..<next]))
                 at = next
             }
@@ -140,7 +140,7 @@ final class ChildProcessChannel {
         return nil
     }
 
-    private func lengthPrefix(at offset: Int) -> Int {
+    private func readLengthPrefix(at offset: Int) -> Int {
         input.withUnsafeBytes {
             Int(UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: offset, as: UInt32.self)))
         }

@@ -18,13 +18,13 @@ package enum Sidecar {
     /// subcommand, runs one of the sidecar's child processes instead.
     package static func run() {
         let arguments = CommandLine.arguments.dropFirst()
-        if arguments.first == UserSpaceStackProcess.subcommand {
-            exit(UserSpaceStackProcess.run(Array(arguments.dropFirst())))
+        if arguments.first == UserSpaceStackMain.subcommand {
+            exit(UserSpaceStackMain.run(Array(arguments.dropFirst())))
         }
         if arguments.first == ScriptProcessConstants.subcommand { exit(ScriptProcess.run()) }
-        if arguments.first == StateProcessConstants.subcommand { exit(StateProcess.run()) }
-        if arguments.first == HTTPProcessConstants.subcommand { HTTPProcess.run() }
-        sendProtocolLevel()
+        if arguments.first == StateProcessConstants.subcommand { exit(StateStoreProcess.run()) }
+        if arguments.first == HTTPProcessConstants.subcommand { HTTPParsingProcess.run() }
+        sendProtocolLevelToLauncher()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
         signal(SIGPIPE, SIG_IGN)
@@ -48,19 +48,19 @@ package enum Sidecar {
             }
             driver.socketEvents = events
             let bound = NIOLoopBound(driver, eventLoop: loop)
-            driver.sockets = NamespaceThread(launcher: launcherSocket, range: driver.range) { event in
-                loop.execute { bound.value.handle(event) }
+            driver.sockets = NamespaceSocketThreads(launcher: launcherSocket, range: driver.range) { event in
+                loop.execute { bound.value.handleNamespaceEvent(event) }
             }
             driver.start()
         }
     }
 
     /// Waits for the launcher's start message, and creates the driver from it.
-    private static func makeDriver(on loop: any EventLoop) -> Driver {
+    private static func makeDriver(on loop: any EventLoop) -> SidecarDriver {
         guard let launch = receiveStartMessage() else { exit(125) }
         do {
             let configuration = try WorkloadConfiguration(canonical: launch.configuration)
-            return Driver(
+            return SidecarDriver(
                 launch: launch, configuration: configuration, loop: loop, logger: logger(for: launch))
         } catch {
             failLaunch("cannot read the configuration: \(error)")
@@ -92,7 +92,7 @@ package enum Sidecar {
     }
 
     /// Sends the sidecar's protocol level to the launcher. A launcher from the first release ignores it.
-    private static func sendProtocolLevel() {
+    private static func sendProtocolLevelToLauncher() {
         let message = SidecarMessage.speaks(LaunchProtocolVersion.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
     }

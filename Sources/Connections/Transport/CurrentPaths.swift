@@ -13,11 +13,11 @@ extension MeshPaths {
                 guard let value = getenv(name), value.pointee != 0 else { return nil }
                 return String(cString: value)
             },
-            isUsable: isSafeDirectory)
+            isUsable: isDirectoryWritableOnlyByUser)
     }
 
     /// Returns whether the directory exists, is owned by this user, and isn't writable by group or others.
-    private static func isSafeDirectory(_ path: String) -> Bool {
+    private static func isDirectoryWritableOnlyByUser(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
             && status.st_uid == geteuid() && status.st_mode & (S_IWGRP | S_IWOTH) == 0

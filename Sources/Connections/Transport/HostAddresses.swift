@@ -10,7 +10,7 @@ package enum HostAddresses {
     /// `VirtualAddressRange.original`. Bridge addresses come last, because they mostly lead to containers.
     ///
     /// - Parameter isDual: whether to include IPv6 addresses.
-    package static func all(includingIPv6 isDual: Bool) -> [IPAddress] {
+    package static func interfaceAddresses(includingIPv6 isDual: Bool) -> [IPAddress] {
         guard let devices = try? System.enumerateDevices() else { return [] }
         let bridges = Set(
             devices.filter { access("/sys/class/net/\($0.name)/bridge", F_OK) == 0 }
@@ -34,8 +34,10 @@ package enum HostAddresses {
 
     /// Returns the endpoints at which a socket listening on `endpoint` can be reached. A wildcard address expands to all of the
     /// host's addresses.
-    package static func reachableEndpoints(at endpoint: Endpoint) -> [Endpoint] {
+    package static func reachableEndpoints(ofListenerAt endpoint: Endpoint) -> [Endpoint] {
         guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
-        return all(includingIPv6: endpoint.address.v4 == nil).map { Endpoint($0, endpoint.port) }
+        return interfaceAddresses(includingIPv6: endpoint.address.v4 == nil).map {
+            Endpoint($0, endpoint.port)
+        }
     }
 }

@@ -22,10 +22,10 @@ package final class IdleMemoryReleaser {
 
     private func scheduleRelease(in pause: TimeAmount) {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.scheduleTask(in: pause) { bound.value.releaseIfIdle() }
+        eventLoop.scheduleTask(in: pause) { bound.value.releaseMemoryIfIdle() }
     }
 
-    private func releaseIfIdle() {
+    private func releaseMemoryIfIdle() {
         let rest = lastWork + IdleMemoryReleaser.pause - .now()
         guard rest <= .zero else { return scheduleRelease(in: rest) }
         isScheduled = false

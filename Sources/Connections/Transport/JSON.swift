@@ -90,7 +90,7 @@ package struct JSONWriter: Sendable {
     ///
     /// - Parameter key: a key that needs no escaping.
     private mutating func writeKey(_ key: StaticString) {
-        appendWithComma(atMost: key.utf8CodeUnitCount + 3) { text in
+        appendAfterCommaIfNeeded(maximumByteCount: key.utf8CodeUnitCount + 3) { text in
             let end = key.utf8CodeUnitCount &+ 1
             (text + 1).update(from: key.utf8Start, count: end &- 1)
             (text[0], text[end], text[end &+ 1]) = (
@@ -109,7 +109,7 @@ package struct JSONWriter: Sendable {
     }
 
     package mutating func value(hex: [UInt8]) {
-        appendWithComma(atMost: 2 * hex.count + 2) { text in
+        appendAfterCommaIfNeeded(maximumByteCount: 2 * hex.count + 2) { text in
             var end = 1
             for byte in hex {
                 (text[end], text[end &+ 1]) = (Hex.digit(byte >> 4), Hex.digit(byte & 15))
@@ -128,7 +128,7 @@ package struct JSONWriter: Sendable {
     /// Writes a `UInt64` member. This overload avoids generic code for the type of most numbers in a flow record.
     package mutating func member(_ key: StaticString, _ value: UInt64) {
         writeKey(key)
-        appendWithComma(atMost: UInt64.digitsMaximum) {
+        appendAfterCommaIfNeeded(maximumByteCount: UInt64.digitsMaximum) {
             value.writeDecimalDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
         }
         needsComma = true
@@ -152,7 +152,9 @@ package struct JSONWriter: Sendable {
 
     /// Appends a comma if needed, followed by the output of `write`, in one step. `write` returns the number of bytes that it wrote.
     @inline(__always)
-    private mutating func appendWithComma(atMost count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int) {
+    private mutating func appendAfterCommaIfNeeded(
+        maximumByteCount count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int
+    ) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count + 1) { room in
             guard let start = room.baseAddress else { return }
             let comma = needsComma ? 1 : 0

@@ -89,7 +89,7 @@ package final class NodeClient {
 
     package func sendPolicyMessage(_ message: PolicyMessage) { send(.policy(message)) }
 
-    package func requestCallback(_ route: RoutedCallbackRequest) { send(.call(route)) }
+    package func askPeerToConnectBack(_ route: ForwardedCallbackRequest) { send(.call(route)) }
 
     @discardableResult
     private func send(_ message: ClientMessage) -> Bool { socket.send(message.encoded()) }

@@ -13,7 +13,7 @@
 //   only memory is a slot (`PendingHandshakeLimiter`); its bytes stay in the kernel, which limits them. `FirstHandshakeMessageFilter`
 //   validates the bytes, and the session later reads and validates them again.
 //
-//   Another process may also pass in connections that it accepted on its own port (`receiveConnections(overUnixSocket:)`). They are
+//   Another process may also pass in connections that it accepted on its own port (`addDescriptorPassingSocket(_:)`). They are
 //   checked in the same way.
 //
 //   The thread starts when the first keys arrive; until then, connections wait in the kernel. At most
@@ -31,10 +31,10 @@ import SystemIO
 package final class PeerAcceptor: @unchecked Sendable {
     private let lock = ThreadLock()
     private let listeners: [Int32]
-    private let capacity: HandshakeLimits
+    private let capacity: PendingHandshakeLimits
     private let admit: @Sendable (Int32) -> Void
     private let refuse: (@Sendable (Int32) -> Void)?
-    private var keys: HandshakeTagKeys?
+    private var keys: HandshakeTagKeySet?
     private var hasStarted = false
     private var isClosed = false
     /// The Unix sockets over which other processes pass accepted connections.
@@ -52,7 +52,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     ///   - refuse: called on the acceptor thread just before a socket with an invalid first handshake message is closed.
     ///     Unauthenticated peers control how often this happens.
     package init(
-        _ listeners: [Int32], capacity: HandshakeLimits = HandshakeLimits(),
+        _ listeners: [Int32], capacity: PendingHandshakeLimits = PendingHandshakeLimits(),
         admit: @escaping @Sendable (Int32) -> Void, refuse: (@Sendable (Int32) -> Void)? = nil
     ) {
         self.listeners = listeners
@@ -62,7 +62,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     }
 
     /// Sets the keys that a peer's first handshake message must match, and starts the thread on the first call.
-    package func setHandshakeKeys(_ keys: HandshakeTagKeys) throws(SystemError) {
+    package func setHandshakeKeys(_ keys: HandshakeTagKeySet) throws(SystemError) {
         let isFirst = lock.withLock {
             self.keys = keys
             defer { hasStarted = true }
@@ -77,7 +77,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     /// Also receives connections over this Unix socket, one descriptor with each byte, until its other end closes.
     ///
     /// - Parameter giver: a non-blocking socket, which this object closes.
-    package func receiveConnections(overUnixSocket giver: Int32) {
+    package func addDescriptorPassingSocket(_ giver: Int32) {
         lock.withLock {
             guard !isClosed else {
                 _ = Glibc.close(giver)
@@ -109,7 +109,7 @@ package final class PeerAcceptor: @unchecked Sendable {
 
     // MARK: Acceptor thread
 
-    private func runAcceptLoop(initialKeys first: HandshakeTagKeys, epoll: Int32) {
+    private func runAcceptLoop(initialKeys first: HandshakeTagKeySet, epoll: Int32) {
         var loop = AcceptorLoop(
             epoll, FirstHandshakeMessageFilter(first), capacity,
             admit: { [self] socket in
@@ -120,13 +120,13 @@ package final class PeerAcceptor: @unchecked Sendable {
                 }
                 if hasRoom { admit(socket) } else { Socket.abort(socket) }
             }, refuse: refuse)
-        loop.listen(to: listeners)
+        loop.registerListeners(listeners)
         lock.withLock {
             self.epoll = epoll
             for giver in givers { mesh_epoll_want(epoll, giver, AcceptorLoop.readable, 0) }
         }
         // Read the keys after each wait, because the handshake message that wakes the thread may use newer keys.
-        while loop.pollOnce(currentState: { [self] in
+        while loop.waitAndHandleEvents(currentState: { [self] in
             lock.withLock { isClosed ? nil : keys.map { ($0, givers) } }
         }) {
             if loop.goneGivers.isEmpty { continue }
@@ -167,7 +167,7 @@ private struct AcceptorLoop {
     private static let edge: UInt32 = 1 << 31
 
     init(
-        _ epoll: Int32, _ gate: FirstHandshakeMessageFilter, _ capacity: HandshakeLimits,
+        _ epoll: Int32, _ gate: FirstHandshakeMessageFilter, _ capacity: PendingHandshakeLimits,
         admit: @escaping (Int32) -> Void, refuse: ((Int32) -> Void)?
     ) {
         self.epoll = epoll
@@ -177,13 +177,15 @@ private struct AcceptorLoop {
         slots = PendingHandshakeLimiter(capacity: capacity)
     }
 
-    mutating func listen(to listeners: [Int32]) {
+    mutating func registerListeners(_ listeners: [Int32]) {
         self.listeners = listeners
         for listener in listeners { mesh_epoll_want(epoll, listener, Self.readable, 0) }
     }
 
     /// Waits for events and handles them. Returns false once `newest` returns nil, which means that the acceptor was closed.
-    mutating func pollOnce(currentState newest: () -> (keys: HandshakeTagKeys, givers: Set<Int32>)?) -> Bool {
+    mutating func waitAndHandleEvents(
+        currentState newest: () -> (keys: HandshakeTagKeySet, givers: Set<Int32>)?
+    ) -> Bool {
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), slots.silentCount > 0 ? 1_000 : -1)
         guard let (keys, givers) = newest() else { return false }
         gate.setKeys(keys)
@@ -191,9 +193,9 @@ private struct AcceptorLoop {
         // Handle existing connections first. Accepting a new connection can evict an old one and reuse its descriptor number.
         for socket in events where !listeners.contains(socket) {
             if givers.contains(socket) {
-                receivePassedConnections(from: socket)
+                receivePassedSockets(from: socket)
             } else {
-                recheckConnection(at: socket)
+                recheckPendingHandshake(on: socket)
             }
         }
         for socket in events where listeners.contains(socket) { accept(from: socket) }
@@ -230,7 +232,7 @@ private struct AcceptorLoop {
         }
     }
 
-    private mutating func receivePassedConnections(from giver: Int32) {
+    private mutating func receivePassedSockets(from giver: Int32) {
         while true {
             var byte = UInt8(0)
             var socket = Int32(-1)
@@ -252,7 +254,7 @@ private struct AcceptorLoop {
     }
 
     /// Rechecks a waiting connection that has received bytes or was closed.
-    private mutating func recheckConnection(at socket: Int32) {
+    private mutating func recheckPendingHandshake(on socket: Int32) {
         switch checkFirstHandshakeMessage(socket) {
         case .incomplete: break
         case .passes:
@@ -268,10 +270,14 @@ private struct AcceptorLoop {
 
     /// Validates the connection's first handshake message without consuming it. Because the bytes stay unread, closing a refused
     /// connection sends a reset.
-    private mutating func checkFirstHandshakeMessage(_ socket: Int32) -> FirstHandshakeMessageFilter.Verdict {
+    private mutating func checkFirstHandshakeMessage(_ socket: Int32)
+        -> FirstHandshakeMessageFilter.HandshakeCheckResult
+    {
         let count = recv(socket, &flight, flight.count, Int32(MSG_PEEK))
         guard count > 0 else { return count < 0 && errno == EAGAIN ? .incomplete : .refused }
-        return flight.withUnsafeBytes { gate.check(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
+        return flight.withUnsafeBytes {
+            gate.checkFirstMessage(UnsafeRawBufferPointer(rebasing: $0[..<count]))
+        }
     }
 
     mutating func close() {

@@ -10,7 +10,7 @@ extension PeerLink {
     ///
     /// - Parameter local: a connected Unix socket to try first. The link takes ownership of it.
     package static func dial(
-        id: LinkID, target: DialTarget, credential: Credential, local: Int32? = nil,
+        id: LinkID, target: PeerDialTarget, credential: Credential, local: Int32? = nil,
         on sockets: SocketEventDispatcher, delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
@@ -27,8 +27,8 @@ extension PeerLink {
     /// Starts a handshake as initiator over a connection that the callee has opened in response to a callback request.
     ///
     /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
-    package static func initiateOverCallback(
-        id: LinkID, target: DialTarget, credential: Credential, over socket: Int32,
+    package static func initiateOverReverseConnection(
+        id: LinkID, target: PeerDialTarget, credential: Credential, socket: Int32,
         on sockets: SocketEventDispatcher,
         delegate: any PeerLinkDelegate
     ) -> PeerLink {
@@ -45,7 +45,7 @@ extension PeerLink {
     /// - Parameter socket: a non-blocking socket. The link takes ownership of it.
     @discardableResult
     package static func accept(
-        id: LinkID, socket: Int32, credentials: CredentialSource, path: SessionConnectionPath = .direct,
+        id: LinkID, socket: Int32, credentials: CredentialSource, path: SessionConnectionKind = .direct,
         on sockets: SocketEventDispatcher, delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
@@ -56,9 +56,9 @@ extension PeerLink {
     }
 
     private func adoptSocketAndStartHandshake(_ descriptor: Int32) {
-        let socket = LinkSocket(descriptor, sockets, user: self)
+        let socket = SessionSocket(descriptor, sockets, user: self)
         self.socket = socket
-        socket.startWatching()
+        socket.startWatchingForInput()
         startHandshake()
     }
 
@@ -71,10 +71,10 @@ extension PeerLink {
         guard let endpoint = remaining.first else {
             guard attempts == 0 else { return }
             if ending == nil { ending = (.unreachable, failure?.text ?? "the peer announces no endpoint") }
-            return finishClosing()
+            return markClosedAndNotifyDelegate()
         }
         let isRelay = target.relays.contains(endpoint)
-        if isRelay, attempts > 0 || target.awaitsCall, let wait = remainingRelayDelay(target) {
+        if isRelay, attempts > 0 || target.awaitsCall, let wait = remainingDelayBeforeRelays(for: target) {
             return scheduleNextDial(after: wait)
         }
         remaining.removeFirst()
@@ -92,7 +92,7 @@ extension PeerLink {
     }
 
     /// Returns the remaining delay before relays may be dialled, or nil if it has passed.
-    private func remainingRelayDelay(_ target: DialTarget) -> TimeAmount? {
+    private func remainingDelayBeforeRelays(for target: PeerDialTarget) -> TimeAmount? {
         let now = MonotonicTime.current()
         let due = dialledAt + target.relayTimeout
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
@@ -102,7 +102,7 @@ extension PeerLink {
         nextDial = eventLoop.assumeIsolated().scheduleTask(in: pause) { self.dialNextEndpoint() }
     }
 
-    private func handleConnected(_ socket: Int32, _ endpoint: Endpoint?, _ path: SessionConnectionPath) {
+    private func handleConnected(_ socket: Int32, _ endpoint: Endpoint?, _ path: SessionConnectionKind) {
         guard phase == .connecting else {
             if phase == .handshaking, let endpoint { remaining.append(endpoint) }
             Glibc.close(socket)
@@ -142,7 +142,7 @@ extension PeerLink {
         scheduleSessionTimer()
     }
 
-    private static let ciphers = RecordCiphers.ofThisProcessor
+    private static let ciphers = OptionalRecordCiphers.ofThisProcessor
 
     private static var hybrid: HybridKeyAgreement {
         HybridKeyAgreement(library: { MLKEM.system }, makeSeed: SecretBytes.random(count:))
@@ -156,7 +156,7 @@ extension PeerLink {
         guard phase != .closed else { return }
         if ending == nil { ending = (reason, detail) }
         guard phase == .connecting || phase == .handshaking, target != nil, !remaining.isEmpty || attempts > 0
-        else { return finishClosing() }
+        else { return markClosedAndNotifyDelegate() }
         ending = nil
         session = nil
         phase = .connecting
@@ -187,7 +187,7 @@ extension PeerLink {
         shutDown(socket, afterGoodbye: hasFarewell)
     }
 
-    func handleConnectionLoss(_ detail: String) {
+    func handleConnectionLoss(detail: String) {
         let known = ending
         if phase == .established {
             phase = .closing
@@ -198,7 +198,7 @@ extension PeerLink {
 
     /// Closes the socket. After a goodbye record, waits a second so that the peer can read the record. Closing a socket with
     /// unread input sends a reset, which could overtake the record.
-    func shutDown(_ socket: LinkSocket, afterGoodbye: Bool) {
+    func shutDown(_ socket: SessionSocket, afterGoodbye: Bool) {
         guard afterGoodbye else { return socket.close() }
         sockets.schedule(.seconds(1)) { socket.close() }
         socket.shutDownWriting()
@@ -216,7 +216,7 @@ extension PeerLink {
     }
 
     /// Marks the link as closed and notifies the delegate. Later calls do nothing.
-    func finishClosing() {
+    func markClosedAndNotifyDelegate() {
         guard phase != .closed else { return }
         phase = .closed
         timer?.cancel()

@@ -29,7 +29,7 @@ extension PeerLink {
     }
 
     func receivePassedSocket(for id: StreamID) {
-        guard let descriptor = socket?.takeReceivedDescriptor() else {
+        guard let descriptor = socket?.takeOldestReceivedDescriptor() else {
             return terminate(.protocolError, "an announced socket was not received")
         }
         if let stream = streams[id] {

@@ -4,7 +4,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-extension PeerLink: LinkSocketHandler {
+extension PeerLink: SessionSocketHandler {
     func socketDidRead(_ input: inout ByteBuffer) {
         guard phase == .handshaking || phase == .established else { return }
         let now = Now.current()
@@ -14,9 +14,9 @@ extension PeerLink: LinkSocketHandler {
         plaintext.clear(minimumCapacity: input.readableBytes + partial.readableBytes)
         do throws(SessionError) {
             try decryptRecords(&input, at: now)
-            dispatchPendingEvents()
+            dispatchQueuedSessionEvents()
         } catch {
-            dispatchPendingEvents()
+            dispatchQueuedSessionEvents()
             fail(error)
         }
         currentRead = nil
@@ -25,10 +25,10 @@ extension PeerLink: LinkSocketHandler {
 
     func socketDidBecomeWritable() { if hasQueuedOutput { scheduleFlush() } }
 
-    func socketClosed(_ socket: LinkSocket, _ why: String) {
+    func socketDidClose(_ socket: SessionSocket, reason why: String) {
         guard self.socket === socket else { return }
         self.socket = nil
-        handleConnectionLoss(why)
+        handleConnectionLoss(detail: why)
     }
 
     // MARK: Records
@@ -38,19 +38,20 @@ extension PeerLink: LinkSocketHandler {
     private func decryptRecords(_ input: inout ByteBuffer, at now: Now) throws(SessionError) {
         while input.readableBytes > 0 {
             if partial.readableBytes == 0 {
-                guard let count = try nextRecordByteCount(input), count <= input.readableBytes else {
+                guard let count = try nextEncryptedRecordLength(input), count <= input.readableBytes else {
                     partial.writeBuffer(&input)
                     return
                 }
                 try decryptRecord(input, count, at: now)
                 input.moveReaderIndex(forwardBy: count)
             } else {
-                let count = try nextRecordByteCount(partial)
+                let count = try nextEncryptedRecordLength(partial)
                 let wanted = (count ?? partial.readableBytes + 1) - partial.readableBytes
                 if let part = input.readSlice(length: min(wanted, input.readableBytes)) {
                     partial.writeImmutableBuffer(part)
                 }
-                guard let count = try nextRecordByteCount(partial), count <= partial.readableBytes else {
+                guard let count = try nextEncryptedRecordLength(partial), count <= partial.readableBytes
+                else {
                     continue
                 }
                 try decryptRecord(partial, count, at: now)
@@ -59,7 +60,7 @@ extension PeerLink: LinkSocketHandler {
         }
     }
 
-    private func nextRecordByteCount(_ bytes: ByteBuffer) throws(SessionError) -> Int? {
+    private func nextEncryptedRecordLength(_ bytes: ByteBuffer) throws(SessionError) -> Int? {
         var failure: SessionError?
         let count = bytes.withUnsafeReadableBytes { bytes -> Int? in
             do throws(SessionError) { return try session?.nextMessageByteCount(bytes) } catch {
@@ -77,7 +78,7 @@ extension PeerLink: LinkSocketHandler {
         plaintext.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { out in
             bytes.withUnsafeReadableBytes { bytes in
                 do throws(SessionError) {
-                    return try session?.receive(
+                    return try session?.receiveHandshakeMessageOrRecord(
                         UnsafeRawBufferPointer(rebasing: bytes[..<count]), into: out, at: now) ?? 0
                 } catch {
                     failure = error
@@ -87,10 +88,10 @@ extension PeerLink: LinkSocketHandler {
         }
         if let failure { throw failure }
         if phase == .handshaking, session?.hasFirstFlight == true { delegate?.linkBeganHandshake(self) }
-        try readFrames(from: base, at: now)
+        try parseAndQueueFrames(fromPlaintextOffset: base, at: now)
     }
 
-    private func readFrames(from base: Int, at now: Now) throws(SessionError) {
+    private func parseAndQueueFrames(fromPlaintextOffset base: Int, at now: Now) throws(SessionError) {
         var failure: SessionError?
         plaintext.withUnsafeReadableBytes { bytes in
             let record = UnsafeRawBufferPointer(rebasing: bytes[(base - plaintext.readerIndex)...])
@@ -106,36 +107,36 @@ extension PeerLink: LinkSocketHandler {
 
     // MARK: Frames
 
-    private func dispatchPendingEvents() {
+    private func dispatchQueuedSessionEvents() {
         var events: [(event: SessionEvent, base: Int)] = []
         swap(&events, &self.events)
         for index in events.indices {
             guard phase == .handshaking || phase == .established else { break }
-            dispatchEvent(events[index].event, recordOffset: events[index].base)
+            dispatchSessionEvent(events[index].event, recordOffset: events[index].base)
         }
         events.removeAll(keepingCapacity: events.capacity <= 256)
         swap(&events, &self.events)
         for stream in touched {
             stream.isTouched = false
-            if !stream.isGone { stream.end.receivedBatchDidEnd() }
+            if !stream.isGone { stream.end.flushReceivedPayload() }
         }
         touched.removeAll(keepingCapacity: touched.capacity <= 256)
     }
 
-    private func dispatchEvent(_ event: SessionEvent, recordOffset base: Int) {
+    private func dispatchSessionEvent(_ event: SessionEvent, recordOffset base: Int) {
         switch event {
         case .data(let id, let range):
             // Check the stream again, because handling an earlier event may have closed it or revoked its permit.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            markStreamAsHavingReceivedData(stream)
+            markForEndOfBatchCallback(stream)
             stream.end.receive(payload)
         case .datagram(let id, let range):
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }
-            markStreamAsHavingReceivedData(stream)
+            markForEndOfBatchCallback(stream)
             stream.end.receiveDatagram(payload)
         case .end(let id):
             streams[id]?.end.receiveEndOfStream()
@@ -182,7 +183,7 @@ extension PeerLink: LinkSocketHandler {
         stream?.end.receiveReset(reason)
     }
 
-    private func markStreamAsHavingReceivedData(_ stream: LinkStream) {
+    private func markForEndOfBatchCallback(_ stream: PeerLinkStream) {
         guard !stream.isTouched else { return }
         stream.isTouched = true
         touched.append(stream)

@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 
 /// The byte offsets in a link's output that are needed to tell how much the peer has received.
-struct DeliveryOffsets {
+struct PeerReceiptOffsets {
     /// Whether the next write carries stream data, and whether it carries a signal: a datagram or the end of a stream.
     var hasUnwrittenData = false
     var hasUnwrittenSignal = false
@@ -39,7 +39,7 @@ extension PeerLink {
     /// Returns the sent traffic that the peer isn't yet known to have received, and requests a confirmation if there is any.
     ///
     /// - Returns: the outstanding bytes up to the last stream data, and whether an end of stream or a datagram is outstanding.
-    package func checkUnconfirmedTraffic() -> (bytes: Int, hasSignal: Bool) {
+    package func pollUnacknowledgedTraffic() -> (bytes: Int, hasSignal: Bool) {
         guard phase == .established, let socket else { return (0, false) }
         if receipts.hasUnwrittenData || receipts.hasUnwrittenSignal { flush() }
         let last: Int = max(receipts.dataEnd, receipts.signalEnd)

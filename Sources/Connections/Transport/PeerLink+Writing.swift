@@ -15,7 +15,7 @@ extension PeerLink: LoopIterationEndHandler {
             return false
         }
         let isSmall = bytes.readableBytes <= Session.coalescedBytesMaximum
-        if !isSmall { socket?.updateSendPacing() }
+        if !isSmall { socket?.updatePacingFromTCPStatistics() }
         if isSmall || (waiting.isEmpty && !isOutputFull) {
             var rest = bytes
             guard encryptStreamData(&rest, pace.isSlow ? pace.turnBytes : bytes.readableBytes, on: stream)
@@ -77,7 +77,7 @@ extension PeerLink: LoopIterationEndHandler {
         isBackedUp || socket?.hasTurnQueued == true || output.readableBytes >= flushBytesMaximum
     }
 
-    func enqueueStreamForSending(_ stream: LinkStream, atFront isFirst: Bool = false) {
+    func enqueueStreamForSending(_ stream: PeerLinkStream, atFront isFirst: Bool = false) {
         guard !stream.isWaiting else { return }
         stream.isWaiting = true
         stream.isFirst = isFirst
@@ -91,7 +91,7 @@ extension PeerLink: LoopIterationEndHandler {
     }
 
     /// Lets the waiting streams send in round-robin order while the output has room.
-    func sendFromWaitingStreams() {
+    func sendQueuedStreamsRoundRobin() {
         guard !isServingWaiting else { return }
         isServingWaiting = true
         defer { isServingWaiting = false }
@@ -102,20 +102,20 @@ extension PeerLink: LoopIterationEndHandler {
             stream.isWaiting = false
             if !stream.isFirst { turnsInLine += 1 }
             guard !stream.isGone else { continue }
-            if sendOneTurn(of: stream) { turns += 1 }
+            if sendRoundRobinShare(of: stream) { turns += 1 }
         }
         if !waiting.isEmpty, !isOutputFull { scheduleFlush() }
     }
 
     /// Lets a stream send for one turn. Returns true if it has more to send and was moved to the back of the queue.
-    private func sendOneTurn(of stream: LinkStream) -> Bool {
+    private func sendRoundRobinShare(of stream: PeerLinkStream) -> Bool {
         while let datagram = stream.datagrams.first, !isBackedUp {
             stream.datagrams.removeFirst()
             guard encryptDatagram(datagram.bytes, datagram.port, on: stream) else { return false }
         }
         if var rest = stream.queue {
             stream.queue = nil
-            socket?.updateSendPacing()
+            socket?.updatePacingFromTCPStatistics()
             guard encryptStreamData(&rest, pace.turnBytes, on: stream) else { return false }
             if rest.readableBytes > 0 { stream.queue = rest }
         }
@@ -140,7 +140,7 @@ extension PeerLink: LoopIterationEndHandler {
         enqueueStreamForSending(stream)
     }
 
-    func finishStreamIfDrained(_ stream: LinkStream) {
+    func finishStreamIfDrained(_ stream: PeerLinkStream) {
         guard stream.wantsFinish, stream.isEmpty, !stream.isGone else { return }
         session?.finishStream(stream.id)
         receipts.hasUnwrittenSignal = true
@@ -171,7 +171,7 @@ extension PeerLink: LoopIterationEndHandler {
         while stateBytesGiven < flushBytesMaximum, !isOutputFull, phase == .established,
             let message = stateMessages.popFirst()
         {
-            if message.count > Session.coalescedBytesMaximum { socket?.updateSendPacing() }
+            if message.count > Session.coalescedBytesMaximum { socket?.updatePacingFromTCPStatistics() }
             stateBytes -= message.count
             stateBytesGiven += message.count
             session?.send(.state(message))
@@ -182,7 +182,8 @@ extension PeerLink: LoopIterationEndHandler {
 
     /// Encrypts up to `count` bytes into the output and removes them from `bytes`. Returns false if the stream or the session has
     /// closed.
-    private func encryptStreamData(_ bytes: inout ByteBuffer, _ count: Int, on stream: LinkStream) -> Bool {
+    private func encryptStreamData(_ bytes: inout ByteBuffer, _ count: Int, on stream: PeerLinkStream) -> Bool
+    {
         let count = min(count, bytes.readableBytes)
         let room = session?.requiredCapacity(forPayload: count) ?? 0
         var outcome = SendOutcome.gone
@@ -203,14 +204,16 @@ extension PeerLink: LoopIterationEndHandler {
             fail(failure)
             return false
         }
-        guard case .sent(let taken, _) = outcome else { return handleRefusedSend(stream, outcome) }
+        guard case .sent(let taken, _) = outcome else {
+            return dropDatagramOrResetStream(stream, after: outcome)
+        }
         bytes.moveReaderIndex(forwardBy: taken)
         receipts.hasUnwrittenData = true
         scheduleFlush()
         return true
     }
 
-    private func encryptDatagram(_ bytes: ByteBuffer, _ port: UInt16?, on stream: LinkStream) -> Bool {
+    private func encryptDatagram(_ bytes: ByteBuffer, _ port: UInt16?, on stream: PeerLinkStream) -> Bool {
         if let port, port != stream.statedPort {
             stream.statedPort = port
             session?.send(.port(stream.id, port))
@@ -231,7 +234,7 @@ extension PeerLink: LoopIterationEndHandler {
             fail(failure)
             return false
         }
-        guard case .sent = outcome else { return handleRefusedSend(stream, outcome) }
+        guard case .sent = outcome else { return dropDatagramOrResetStream(stream, after: outcome) }
         receipts.hasUnwrittenSignal = true
         scheduleFlush()
         return true
@@ -239,7 +242,7 @@ extension PeerLink: LoopIterationEndHandler {
 
     /// Handles a send that the session refused. Drops an oversized datagram, and otherwise resets the stream. Returns true if the
     /// stream is still usable.
-    private func handleRefusedSend(_ stream: LinkStream, _ outcome: SendOutcome) -> Bool {
+    private func dropDatagramOrResetStream(_ stream: PeerLinkStream, after outcome: SendOutcome) -> Bool {
         guard !stream.isGone else { return false }
         // An oversized datagram is the workload's error, so drop it and keep the stream open.
         if stream.isDatagram, outcome == .gone, session?.isDatagramStream(stream.id) != nil {
@@ -269,7 +272,7 @@ extension PeerLink: LoopIterationEndHandler {
     package func loopIterationDidEnd() {
         isFlushScheduled = false
         sendQueuedStateMessages()
-        sendFromWaitingStreams()
+        sendQueuedStreamsRoundRobin()
         flush()
         // The flush may have made room for waiting data.
         if hasQueuedOutput, !isOutputFull { scheduleFlush() }

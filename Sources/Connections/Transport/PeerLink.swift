@@ -60,7 +60,7 @@ package protocol LocalStreamHandler: AnyObject {
     func receive(_ bytes: ByteBuffer)
     /// Called after all payload from one socket read has been delivered, so that it can be flushed. Optional for an
     /// implementation that flushes in `receive`.
-    func receivedBatchDidEnd()
+    func flushReceivedPayload()
     func receiveDatagram(_ bytes: ByteBuffer)
     /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
     func setDatagramPort(_ port: UInt16)
@@ -77,7 +77,7 @@ package protocol LocalStreamHandler: AnyObject {
 }
 
 extension LocalStreamHandler {
-    package func receivedBatchDidEnd() {}
+    package func flushReceivedPayload() {}
     package func setDatagramPort(_ port: UInt16) {}
     package func receiveSocket(_ descriptor: Int32) { Glibc.close(descriptor) }
     package func handlePassedSocketReport(_ account: PassedSocketReport) {}
@@ -99,11 +99,11 @@ package final class PeerLink {
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
     /// The current socket. During dialling, the next endpoint's socket may replace this socket before it has reported its close.
-    var socket: LinkSocket?
+    var socket: SessionSocket?
     var phase = Phase.connecting
 
     // The target and credential of an outbound link.
-    var target: DialTarget?
+    var target: PeerDialTarget?
     var credential: Credential?
     /// The endpoints that are still to be tried.
     var remaining: [Endpoint] = []
@@ -113,7 +113,7 @@ package final class PeerLink {
     var nextDial: Scheduled<Void>?
     var failure: (weight: Int, text: String)?
     /// How the connection was established: directly, by callback or through a relay.
-    package internal(set) var path = SessionConnectionPath.direct
+    package internal(set) var path = SessionConnectionKind.direct
 
     // The source of credentials for an inbound link.
     var credentials: CredentialSource?
@@ -125,14 +125,14 @@ package final class PeerLink {
     /// The events decoded from the current socket read, each with the offset in `plaintext` at which its record begins.
     var events: [(event: SessionEvent, base: Int)] = []
     /// The streams that have received payload during the current read.
-    var touched: [LinkStream] = []
+    var touched: [PeerLinkStream] = []
 
     /// The encrypted records of this event loop iteration, waiting to be flushed.
     var output = ByteBuffer()
     var isFlushScheduled = false
-    var streams: [StreamID: LinkStream] = [:]
+    var streams: [StreamID: PeerLinkStream] = [:]
     /// The streams that have data to send and flow-control credit, and are waiting for room in the output.
-    var waiting = CircularBuffer<LinkStream>()
+    var waiting = CircularBuffer<PeerLinkStream>()
     var isServingWaiting = false
     /// The number of turns to send that streams have had after joining the back of the send queue. Turns of streams that jumped
     /// to the front aren't counted.
@@ -146,7 +146,7 @@ package final class PeerLink {
     var isPeerBorrowing = true
     /// Whether the peer, once it has received a stream's end, delivers the rest of that stream even if this connection closes.
     package internal(set) var finishesStreams = false
-    var receipts = DeliveryOffsets()
+    var receipts = PeerReceiptOffsets()
 
     /// The unanswered pings, by number.
     var pings: [UInt64: PendingPing] = [:]
@@ -249,7 +249,7 @@ package final class PeerLink {
         if let socket {
             shutDown(socket, afterGoodbye: wasEstablished)
         } else {
-            eventLoop.assumeIsolated().execute { self.finishClosing() }
+            eventLoop.assumeIsolated().execute { self.markClosedAndNotifyDelegate() }
         }
     }
 
@@ -261,7 +261,7 @@ package final class PeerLink {
         _ open: FlowOpenRequest, permit: FlowPermit, handler end: any LocalStreamHandler
     ) -> StreamID? {
         guard phase == .established, let id = session?.openStream(open, permit: permit) else { return nil }
-        streams[id] = LinkStream(
+        streams[id] = PeerLinkStream(
             id: id, permit: permit, end: end, isDatagram: open.port.protocol == .udp)
         streams[id]?.isAccepted = false
         tally.streamsOpened &+= 1
@@ -281,17 +281,17 @@ package final class PeerLink {
         guard phase == .established, let isDatagram = session?.isDatagramStream(id) else {
             return end.receiveReset(.sessionLost)
         }
-        guard let held = session?.attachPermit(to: id, permit: permit) else {
+        guard let held = session?.authorizeInboundStream(id, permit: permit) else {
             scheduleFlush()
             return end.receiveReset(.policy)
         }
-        let stream = LinkStream(id: id, permit: permit, end: end, isDatagram: isDatagram)
+        let stream = PeerLinkStream(id: id, permit: permit, end: end, isDatagram: isDatagram)
         streams[id] = stream
         if !held.bytes.isEmpty { end.receive(ByteBuffer(bytes: held.bytes)) }
         for datagram in held.datagrams { end.receiveDatagram(ByteBuffer(bytes: datagram)) }
         if let descriptor = borrowed.removeValue(forKey: id) { end.receiveSocket(descriptor) }
         if held.hasEnded { end.receiveEndOfStream() }
-        end.receivedBatchDidEnd()
+        end.flushReceivedPayload()
         removeStreamIfClosed(id)
     }
 
@@ -299,7 +299,7 @@ package final class PeerLink {
     ///
     /// If the last `write` returned false, the link may still hold bytes that need a valid permit. In that case, wait for
     /// `streamDidBecomeWritable` before calling this method and reporting the flow as closed.
-    package func finishStream(_ id: StreamID) {
+    package func finishSending(on id: StreamID) {
         guard let stream = streams[id], !stream.wantsFinish else { return }
         stream.wantsFinish = true
         finishStreamIfDrained(stream)
@@ -333,7 +333,7 @@ struct PendingPing {
 }
 
 /// A stream of a link, with the data that it has yet to send.
-final class LinkStream {
+final class PeerLinkStream {
     let id: StreamID
     let permit: FlowPermit
     var end: any LocalStreamHandler

@@ -50,7 +50,7 @@ extension TopicTable {
     /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
     func sendInstanceListToHost(effects: inout [Effect]) {
         guard isGuest else { return }
-        let instances: [KnownGuest.Instance] = KnownGuest.Instance.instancesFittingInOneMessage(
+        let instances: [KnownGuest.Instance] = KnownGuest.Instance.sortedPrefixFittingInNodeMessage(
             registrations.values.compactMap { KnownGuest.Instance(of: $0.chain) })
         for link in sortedNeighbours where neighbours[link]?.hasAccepted == true {
             effects.append(.tell(link, .guest(.runs(instances))))

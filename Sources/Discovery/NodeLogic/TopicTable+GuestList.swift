@@ -20,7 +20,7 @@ extension TopicTable {
         _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
     ) {
         guard let guest = guests.links[link]?.guest else { return }
-        guests.links[link]?.guest.instances = KnownGuest.Instance.instancesFittingInOneMessage(
+        guests.links[link]?.guest.instances = KnownGuest.Instance.sortedPrefixFittingInNodeMessage(
             instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
         if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
     }

@@ -74,7 +74,9 @@ extension TopicTable {
             do {
                 let chain = try store!.addCertificateChain(leaf: leaf, issuer: issuer, at: now)
                 markChainKnown(neighbour, chain.leaf.hash)
-                for (bytes, age) in store!.takePendingAnnouncements(for: chain.leaf.hash, at: now.monotonic) {
+                for (bytes, age) in store!.takeAnnouncementsAwaitingCertificate(
+                    withHash: chain.leaf.hash, at: now.monotonic)
+                {
                     acceptAnnouncement(bytes, age: age, from: neighbour, at: now, effects: &effects)
                 }
             } catch {

@@ -27,7 +27,7 @@ extension TopicTable {
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func restoreReplacedPolicy(_ bytes: [UInt8]) {
-        if let bundle { policy?.restoreReplacedPolicy(bytes, bundle: bundle) }
+        if let bundle { policy?.decodeAndRestoreReplacedPolicy(bytes, bundle: bundle) }
     }
 
     mutating func updatePolicyTrust(_ bundle: TrustBundle) {

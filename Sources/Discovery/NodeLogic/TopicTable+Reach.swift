@@ -14,9 +14,9 @@ import SidecarProtocol
 extension TopicTable {
     /// Forwards a local sidecar's request to be called back by its callee.
     mutating func requestCallback(
-        _ route: RoutedCallbackRequest, from client: Client, effects: inout [Effect]
+        _ route: ForwardedCallbackRequest, from client: Client, effects: inout [Effect]
     ) {
-        guard passedCalls.insert(route.number) else { return }
+        guard passedCalls.insertIfNew(route.number) else { return }
         effects.append(.awaits(client, route.number))
         forwardCallbackRequest(route, except: nil, effects: &effects)
     }
@@ -26,7 +26,7 @@ extension TopicTable {
     ) {
         switch message {
         case .request(let route):
-            if passedCalls.insert(route.number) {
+            if passedCalls.insertIfNew(route.number) {
                 forwardCallbackRequest(route, except: neighbour, effects: &effects)
             }
         case .relayMe(let callees, let isAll):
@@ -44,7 +44,7 @@ extension TopicTable {
     }
 
     private func forwardCallbackRequest(
-        _ route: RoutedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]
+        _ route: ForwardedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]
     ) {
         if let client = registrations[route.callee]?.owner {
             let host = knownHosts?.hosts.values.first { $0.issuerKeyID == route.issuerKeyID }
@@ -77,7 +77,7 @@ extension TopicTable {
 
     /// The callees whose hosts have no connection to this host. Empty in a large domain, where each host connects to only a few
     /// neighbours.
-    package var calleesOnUnconnectedHosts: [RelayedCallee] {
+    package var calleesOnUnconnectedHosts: [RelayedCalleeIdentifiers] {
         guard !isLargeDomain, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
             guard announcement.topic != store?.hostsTopic, registrations[announcement.instance] == nil,
@@ -85,8 +85,9 @@ extension TopicTable {
             else { return false }
             return linkedHosts[host] == nil
         }.sorted { $0.instance.bytes.lexicographicallyPrecedes($1.instance.bytes) }.map {
-            RelayedCallee(
-                topic: $0.topic, tagKey: FirstFlight.tagKey(staticKey: $0.staticKey), instance: $0.instance)
+            RelayedCalleeIdentifiers(
+                topic: $0.topic, tagKey: InitialHandshakePacket.authenticationTagKey(staticKey: $0.staticKey),
+                instance: $0.instance)
         }
     }
 

@@ -200,7 +200,7 @@ extension TopicTable {
             }
             let instance = burial.tombstone.instance
             if let memory = store?.memories[instance] {
-                effects.append(.persist(SavedInstanceRecord(instance, memory, at: now).encoded()))
+                effects.append(.persist(ExitedInstanceRecord(instance, memory, at: now).encoded()))
             }
             sendTombstoneToSubscribers(burial, effects: &effects)
             notifyNeighbours(of: burial, except: nil, at: now, effects: &effects)

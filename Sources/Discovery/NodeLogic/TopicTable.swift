@@ -44,7 +44,7 @@ package struct TopicTable: Sendable {
         /// Sets the domain whose certificates are trusted. Sent before the first registration, and whenever the trust bundle changes.
         case trust(TrustBundle, DiscoveryKey)
         /// Restores the instance records that a previous node process saved. Sent after `trust`.
-        case saved([SavedInstanceRecord])
+        case saved([ExitedInstanceRecord])
         /// Restores a saved signed policy. Sent after `trust`, once for each policy in force.
         case savedPolicy([UInt8])
         /// A connection to another host's node was established and authenticated. The next two cases report that such a
@@ -80,7 +80,7 @@ package struct TopicTable: Sendable {
 
     package enum Effect: Hashable, Sendable {
         case send(Client, NodeMessage)
-        /// Append this encoded `SavedInstanceRecord` to the file that the node reads after a restart. The write completes before
+        /// Append this encoded `ExitedInstanceRecord` to the file that the node reads after a restart. The write completes before
         /// any later `send` effect.
         case persist([UInt8])
         /// Persist the policies that the table holds, because this signed policy has been added to them.
@@ -122,7 +122,7 @@ package struct TopicTable: Sendable {
         case awaits(Client, CallbackID)
         /// `relay`: the neighbour asks this node to relay connections to the listed callees. `isRelay`: the neighbour reports
         /// whether it relays connections for this node.
-        case relay(Neighbour, [RelayedCallee], isAll: Bool)
+        case relay(Neighbour, [RelayedCalleeIdentifiers], isAll: Bool)
         case isRelay(Neighbour, Bool)
         /// Notify this client that an incoming connection for it is waiting at the neighbour, which acts as a relay.
         case fetch(Client, CallbackID, from: Neighbour)
@@ -351,11 +351,11 @@ package struct TopicTable: Sendable {
 
     var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
 
-    /// Returns an encoded `SavedInstanceRecord` for each instance that has a tombstone. The result replaces the contents of the
+    /// Returns an encoded `ExitedInstanceRecord` for each instance that has a tombstone. The result replaces the contents of the
     /// file to which such records are appended.
     package func encodedInstanceRecords(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
-            memory.tombstone == nil ? [] : SavedInstanceRecord(instance, memory, at: now).encoded()
+            memory.tombstone == nil ? [] : ExitedInstanceRecord(instance, memory, at: now).encoded()
         }
     }
 
@@ -377,7 +377,7 @@ package struct TopicTable: Sendable {
         store?.removeExpiredAnnouncements(at: now.monotonic)
         updateGossipMode(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
-            store?.removeExpiredRecords(at: now)
+            store?.removeExpiredInstancesAndChains(at: now)
             nextForgetting =
                 store?.memories.isEmpty == false ? now.monotonic + Limits.nodeForgettingDuration : nil
         }

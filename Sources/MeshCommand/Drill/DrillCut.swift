@@ -51,7 +51,7 @@ struct DrillCut: Command {
             case .failure(let why): throw drillError(instance, "its sidecar " + why.description)
             }
         }
-        guard let figures = DrillStatistics(drill.samples) else {
+        guard let figures = DrillLatencyStatistics(drill.samples) else {
             throw CommandError(
                 "the drill has no result: the sidecar reported no timings for closing its test flows",
                 fix: "see the sidecar's log")
@@ -98,7 +98,7 @@ struct DrillReport {
         HumanReadable.milliseconds(microseconds: Int(nanoseconds / 1000))
     }
 
-    func text(_ figures: DrillStatistics) -> String {
+    func text(_ figures: DrillLatencyStatistics) -> String {
         let verdict =
             isClean
             ? "no bytes moved at either end after a cut"
@@ -111,7 +111,7 @@ struct DrillReport {
     }
 
     /// Returns the results as a flat JSON object.
-    func json(_ figures: DrillStatistics) -> JSON {
+    func json(_ figures: DrillLatencyStatistics) -> JSON {
         .object([
             "samples": .number(figures.samples),
             "p50_ms": .number(DrillReport.millisecondsText(figures.p50)),

@@ -11,7 +11,7 @@ import Workloads
 /// A running instance at one end of a flow, with the inputs of its access decision.
 struct FlowParticipant {
     var instance: String
-    var end: DecisionPreview.SidecarInputs
+    var end: AuthorizationPreview.SidecarInputs
 }
 
 struct Explanation {
@@ -45,15 +45,15 @@ struct Explanation {
         // Evaluate every instance, because any instance may make or receive the call. Each is evaluated against only the first
         // instance of the other workload, because all instances of a workload share one identity.
         for own in callers {
-            let decision = DecisionPreview.callerDecision(
-                own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)
+            let decision = AuthorizationPreview.callerSidecarDecision(
+                callerInputs: own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
         }
         for own in callees {
-            let decision = DecisionPreview.calleeDecision(
-                own.end, caller: caller, callerInputs: callers.first?.end, port: port, at: now)
+            let decision = AuthorizationPreview.calleeSidecarDecision(
+                calleeInputs: own.end, caller: caller, callerInputs: callers.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "callee", workload: callee.description, instance: own.instance, decision: decision))
@@ -73,7 +73,8 @@ struct Explanation {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
-                decision: DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)))
+                decision: AuthorizationPreview.outsideClientDecision(
+                    inputs: own.end, publishEntryIndex: index, at: now)))
     }
 
     /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
@@ -82,11 +83,12 @@ struct Explanation {
         _ site: WebsiteConfiguration, portIndex index: Int, of own: FlowParticipant, to callee: WorkloadName,
         knownAs theirs: FlowParticipant?, _ port: ServicePort, at now: Now
     ) {
-        let entry: Decision = DecisionPreview.outsideClientDecision(own.end, publishIndex: index, at: now)
+        let entry: Decision = AuthorizationPreview.outsideClientDecision(
+            inputs: own.end, publishEntryIndex: index, at: now)
         let decision: Decision =
             entry.isAllowed
-            ? DecisionPreview.callerDecision(
-                own.end, callee: callee, calleeInputs: theirs?.end, port: port, at: now)
+            ? AuthorizationPreview.callerSidecarDecision(
+                callerInputs: own.end, callee: callee, calleeInputs: theirs?.end, port: port, at: now)
             : entry
         if !findings.contains(where: { $0.instance == own.instance && $0.decision == decision }) {
             findings.append(
@@ -111,8 +113,8 @@ struct Explanation {
         self.caller = caller.description
         destination = .outside(host: host, port)
         for own in callers {
-            let decision = DecisionPreview.egressDecision(
-                own.end.configuration, host: host, port: port.port, at: scope)
+            let decision = AuthorizationPreview.egressDecision(
+                for: own.end.configuration, host: host, port: port.port, addressScope: scope)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
@@ -133,8 +135,8 @@ struct Explanation {
             ("subscriber", subscriber, subscribers, publisher, publishers),
         ] {
             for end in own {
-                let decision = DecisionPreview.channelDecision(
-                    channel, end.end, isPublisher: side == "publisher", peer: other,
+                let decision = AuthorizationPreview.pubSubChannelDecision(
+                    channel: channel, ownInputs: end.end, isPublisher: side == "publisher", peer: other,
                     peerInputs: others.first?.end, at: now)
                 findings.append(
                     Finding(
@@ -158,8 +160,9 @@ struct Explanation {
                 let served: ServicePort =
                     (peer.workload == .outsideClients && port.protocol == .tcp
                         ? configuration.httpPort(forProgramPort: port.port) : nil) ?? port
-                let grant: HTTPRequestPermissions = DecisionPreview.allowedRequests(
-                    callee.end, from: peer, isMarkedOutside: isOutside, port: served, at: Explain.now)
+                let grant: HTTPRequestPermissions = AuthorizationPreview.allowedHTTPRequests(
+                    calleeInputs: callee.end, from: peer, isMarkedOutside: isOutside, port: served,
+                    at: Explain.now)
                 if let request {
                     let decision: Decision =
                         configuration.isHTTP(served)
@@ -199,7 +202,7 @@ struct Explanation {
         let question = PolicyQuery(
             from: PolicySubject(caller), to: PolicySubject(callee), port: port,
             channel: channel.map { .named(Array($0.utf8)) })
-        let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.nowInWholeSeconds()))
+        let verdict = policy.verdict(question, at: WallAndSteadyTime(KeyFiles.nowInWholeSeconds()))
         guard let rule = verdict.rule else { return }
         let word = verdict.isAllowed ? "allows it by" : "denies it:"
         let audit = policy.document.mode == .audit ? " (audit mode: not enforced)" : ""

@@ -39,7 +39,7 @@ struct RemoteParticipantLookup {
             .map {
                 FlowParticipant(
                     instance: FlowParticipant.ended,
-                    end: DecisionPreview.SidecarInputs(configuration: $0, standing: nil))
+                    end: AuthorizationPreview.SidecarInputs(configuration: $0, standing: nil))
             }
     }
 
@@ -63,7 +63,7 @@ extension FlowParticipant {
 
     init?(told: JSON, _ policy: CompiledPolicy?) {
         guard
-            let end = DecisionPreview.SidecarInputs(
+            let end = AuthorizationPreview.SidecarInputs(
                 configuration: told["config"], status: told["status"],
                 subject: PolicySubjects.subject(fromLeafCertificate: told["leaf"]), policy: policy)
         else { return nil }

@@ -89,7 +89,7 @@ struct ForwardStatus {
 
     private func remedy(_ rule: String, _ port: ForwardedPort) -> String? {
         RefusalAdvice(
-            RefusalAdvice.Refusal(
+            RefusalAdvice.RefusedAttempt(
                 rule: rule, direction: .outbound, source: own, destination: port.callee, address: "",
                 port: port.calleePort))?.description
     }

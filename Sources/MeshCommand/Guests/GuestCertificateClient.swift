@@ -30,7 +30,7 @@ struct GuestCertificateClient {
         let request: [UInt8] = IssuerCertificateRequest(host: name, issuerKey: key.publicKey).signed(by: key)
         let handshakes: [JoinDialler.Handshake] = [
             .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
-                GuestRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
+                GuestJoinRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
             },
             // Fall back to the older handshake, because a manager built from commit `fbf1f80b` recognizes only its own tokens, by
             // their secrets.
@@ -42,9 +42,10 @@ struct GuestCertificateClient {
             addresses.map { .init(address: $0, handshakes: handshakes) }, interval: Self.interval)
         var refusal: CommandError?
         while let (address, session, message) = dialler.nextAnswer() {
-            let answer: GuestAnswer? =
+            let answer: GuestJoinResponse? =
                 session == secret
-                ? try? GuestAnswer(JoinAnswer(canonical: message)) : try? GuestAnswer(canonical: message)
+                ? try? GuestJoinResponse(JoinAnswer(canonical: message))
+                : try? GuestJoinResponse(canonical: message)
             guard let answer else { continue }
             do throws(CommandError) { return (try verifiedGrant(in: answer, from: address), address) } catch {
                 if answer.isFinal { throw error }
@@ -54,7 +55,8 @@ struct GuestCertificateClient {
         throw refusal ?? dialler.connectionError(isForGuests: true)
     }
 
-    private func verifiedGrant(in answer: GuestAnswer, from address: JoinToken.Address) throws(CommandError)
+    private func verifiedGrant(in answer: GuestJoinResponse, from address: JoinToken.Address)
+        throws(CommandError)
         -> IssuerCertificateGrant
     {
         let given: IssuerCertificateGrant
@@ -76,7 +78,7 @@ struct GuestCertificateClient {
         // Use the newer of the guest's trust bundle and the received one, because a token that was created after a root rotation
         // comes with a later bundle.
         let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle)
-            .applyingStatementsAsGuest(
+            .applyingManagerChangesAsGuest(
                 own.roster.statements + given.bundle.roster.statements + answer.statements)
         guard given.issuer.guestTokenID == token.id,
             newest.isSignedByCurrentManager(given.issuer, revoked: revoked)

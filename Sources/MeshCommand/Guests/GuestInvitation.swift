@@ -83,7 +83,7 @@ struct GuestInvitation {
                 Guests may join \(domain) with this token until \(end).
                 They may run \(names.map(\.description).joined(separator: ", ")).
                 They join at \(addresses.joined(separator: " or ")) over TCP.
-                To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.shortID(token.id))
+                To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.abbreviatedTokenID(token.id))
                 \(MeshNodeServiceUnit(paths).enableAtBoot().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \
                 MESH_JOIN_FILE to its path in each container.
 

@@ -62,7 +62,7 @@ struct GuestJoin {
             } catch { failures.append(error) }
         }
         let reasons: [String] = zip(tokens, failures).map {
-            "token \(SharedGuestToken.shortID($0.id)): \($1.what)"
+            "token \(SharedGuestToken.abbreviatedTokenID($0.id)): \($1.what)"
         }
         let task: String =
             current?.issuer.map { "renew this guest's certificate, valid until \($0.notAfter.rfc3339)" }

@@ -16,7 +16,7 @@ enum GuestList {
             let since: String = WallTime.rfc3339(seconds: Int(guest.since.seconds))
             let workloads: [String] = Set(guest.instances.map(\.workload.description)).sorted()
             table.addRow([
-                guest.name, names.joined(separator: ","), SharedGuestToken.shortID(guest.tokenID),
+                guest.name, names.joined(separator: ","), SharedGuestToken.abbreviatedTokenID(guest.tokenID),
                 guest.version,
                 guest.host, since, workloads.isEmpty ? "-" : workloads.joined(separator: ","),
             ])

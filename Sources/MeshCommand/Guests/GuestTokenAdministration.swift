@@ -58,7 +58,10 @@ struct GuestTokenAdministration {
                 WallTime.rfc3339(seconds: Int($0.seconds))
             }
             table.addRow(
-                [SharedGuestToken.shortID(row.terms.id), row.state.rawValue, names.joined(separator: ",")]
+                [
+                    SharedGuestToken.abbreviatedTokenID(row.terms.id), row.state.rawValue,
+                    names.joined(separator: ","),
+                ]
                     + times
                     + [row.manager])
             objects.append(
@@ -78,7 +81,7 @@ struct GuestTokenAdministration {
     func cancelToken(_ text: String) throws -> CommandOutput {
         _ = try RunningNodeClient(options.directories.value)
         let id: [UInt8] = try resolveTokenID(text)
-        let name: String = "guest token \(SharedGuestToken.shortID(id))"
+        let name: String = "guest token \(SharedGuestToken.abbreviatedTokenID(id))"
         // Create a policy key if necessary, because a single-host domain creates one only on first use.
         if (try? PolicyKey.loadInstalled(paths)) == nil, let files = try TrustFiles(paths), files.hasRootKey {
             try TrustPolicyKey.certifyAgain(files, paths)
@@ -133,7 +136,7 @@ struct GuestTokenAdministration {
                 try !knownIDs().contains(id)
             {
                 throw CommandError(
-                    "guest token \(SharedGuestToken.shortID(id)) doesn't match this domain",
+                    "guest token \(SharedGuestToken.abbreviatedTokenID(id)) doesn't match this domain",
                     fix: "cancel it on the host that created it")
             }
             return id

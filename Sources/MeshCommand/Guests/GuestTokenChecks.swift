@@ -34,7 +34,7 @@ struct GuestTokenChecks {
     }
 
     var findings: [Finding] {
-        var review = GuestTokenHealthCheck(bundle, hosts: hosts, revoked: revoked, at: now)
+        var review = GuestTokenDiagnoser(bundle, hosts: hosts, revoked: revoked, at: now)
         let known: Set<[UInt8]> = Set(tokens.map(\.terms.id))
         let unshared = Dictionary(grouping: guests.filter { !known.contains($0.tokenID) }, by: \.tokenID)
         let earlier: [KnownGuest] = guests.filter(\.isOfEarlierRelease)
@@ -42,7 +42,7 @@ struct GuestTokenChecks {
             + unshared.sorted { $0.key.hex < $1.key.hex }.map { id, guests in
                 .note(
                     "guests",
-                    "token \(SharedGuestToken.shortID(id)) of \(Self.nameList(guests)) is known only to the manager that "
+                    "token \(SharedGuestToken.abbreviatedTokenID(id)) of \(Self.nameList(guests)) is known only to the manager that "
                         + "created it, or is no longer valid",
                     fix: "run mesh upgrade, or " + Self.replacementAdvice(id, guests[0].names))
             }
@@ -57,11 +57,11 @@ struct GuestTokenChecks {
                 ])
     }
 
-    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenHealthCheck) -> Finding? {
+    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenDiagnoser) -> Finding? {
         let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
         let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.nameList(users))")
         let fix: String = Self.replacementAdvice(token.terms.id, token.terms.names)
-        if review.state(of: token) == .ended, !users.isEmpty {
+        if review.validityState(of: token) == .ended, !users.isEmpty {
             return .bad(
                 "guests",
                 "\(subject) ended with the root of \(token.manager), and its guests stop working within a day",
@@ -70,8 +70,8 @@ struct GuestTokenChecks {
         let earlier: [KnownGuest] = users.filter(\.isOfEarlierRelease)
         let isManagerAtAddress: Bool =
             token.addresses.contains { !$0.isOfHost }
-            || review.joinableHosts(of: token).contains { $0.name == token.manager }
-        if !earlier.isEmpty, review.state(of: token) == .active,
+            || review.hostsAdmittingGuests(atAddressesOf: token).contains { $0.name == token.manager }
+        if !earlier.isEmpty, review.validityState(of: token) == .active,
             !bundle.roster.isRootActive(token.signer) || !isManagerAtAddress
                 || !hosts.contains(where: { $0.name == token.manager && $0.isHere })
         {
@@ -87,8 +87,9 @@ struct GuestTokenChecks {
                 [.expiresSoon, .managerRemoved].contains(problem) || problem == .expired && users.isEmpty
             return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
         }
-        guard review.state(of: token) == .active else { return nil }
-        return checkRedundancy(of: token, subject, joinableHosts: review.joinableHosts(of: token), fix: fix)
+        guard review.validityState(of: token) == .active else { return nil }
+        return checkRedundancy(
+            of: token, subject, joinableHosts: review.hostsAdmittingGuests(atAddressesOf: token), fix: fix)
     }
 
     private func checkRedundancy(
@@ -138,7 +139,7 @@ struct GuestTokenChecks {
             .joined()
         return
             "replace the token in its guests' secret file with that of mesh invite --guests\(options), and then run "
-            + "mesh invite --cancel \(SharedGuestToken.shortID(id))"
+            + "mesh invite --cancel \(SharedGuestToken.abbreviatedTokenID(id))"
     }
 }
 

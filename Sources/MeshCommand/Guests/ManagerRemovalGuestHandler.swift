@@ -46,7 +46,7 @@ struct ManagerRemovalGuestHandler {
         )
         tokens = try GuestTokenStore.savedTokens(paths).filter {
             [.active, .expired].contains($0.state(in: removal.roster, isRevoked: revoked.contains, at: now))
-                && $0.mayHaveGuests(at: now)
+                && $0.mayHaveValidGuestCertificates(at: now)
         }
         own = tokens.filter { [roots] in roots.contains($0.signer) }
         guests = (roots.isEmpty ? [] : GuestInstance.knownGuests(paths, includingStranded: true)).filter {
@@ -84,7 +84,7 @@ struct ManagerRemovalGuestHandler {
             let users: [KnownGuest] = guests.filter { $0.tokenID == id }
             let list: String =
                 users.isEmpty ? "no guest is connected" : GuestTokenChecks.nameList(users, limit: 50)
-            return "\(SharedGuestToken.shortID(id)) (\(list))"
+            return "\(SharedGuestToken.abbreviatedTokenID(id)) (\(list))"
         }
         let (cause, advice): (String, String) =
             isStranding

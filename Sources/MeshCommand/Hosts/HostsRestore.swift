@@ -145,7 +145,8 @@ struct HostsRestore: Command {
             OriginalHostProbe.readRestorationRecord(from: paths.restoredFile, issuer: issuer.publicKey)?.time
             ?? label.made
         let time = max(WallTime.current(), former + .milliseconds(1))
-        try KeyFiles.replace(paths.restoredFile, HostRestorationRecord(at: time, signedBy: issuer).encoded)
+        try KeyFiles.replace(
+            paths.restoredFile, HostRestoredFromBackupRecord(at: time, signedBy: issuer).encoded)
     }
 
     /// Restores the node's config file, and returns notes for the user. A listen address specific to the original machine is

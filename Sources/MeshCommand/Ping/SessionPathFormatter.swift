@@ -28,9 +28,9 @@ struct SessionPathFormatter {
         let place = endpoint ?? "?"
         let reason = obstacle.map { ", since \($0)" } ?? ""
         switch path {
-        case SessionConnectionPath.calledBack.rawValue:
+        case SessionConnectionKind.calledBack.rawValue:
             return isOwnCall ? "called back from \(place)\(reason)" : "called back by this side, at \(place)"
-        case SessionConnectionPath.relayed.rawValue:
+        case SessionConnectionKind.relayed.rawValue:
             return "relayed by \(hosts[place].map { "\($0), " } ?? "")\(place)\(reason)"
         default: return "\(place), dialled by \(isOwnCall ? "this side" : "the other side")"
         }

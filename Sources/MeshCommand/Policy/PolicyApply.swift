@@ -67,11 +67,12 @@ extension CompiledPolicyFile {
     mutating func inheritFromCurrentPolicy(_ paths: MeshPaths, replaces: Bool) throws(CommandError)
         -> [String]
     {
-        guard let current = PolicyDocument.merged(try StoredPolicies.allPolicies(paths)) else { return [] }
+        guard let current = PolicyDocument.mergeConcurrentPolicies(try StoredPolicies.allPolicies(paths))
+        else { return [] }
         guard replaces else { return carryOverEntries(from: current, at: KeyFiles.nowInWholeSeconds()) }
         let now: WallTime = KeyFiles.nowInWholeSeconds()
         let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths).filter {
-            $0.mayHaveGuests(at: now)
+            $0.mayHaveValidGuestCertificates(at: now)
         }
         return keepTokenRevocations(of: tokens, from: current)
     }

@@ -67,7 +67,7 @@ struct PolicyChanges {
         }
         let before = current.map(CompiledPolicy.init)
         let after = compiled
-        let now = PolicyClockReadings(KeyFiles.nowInWholeSeconds())
+        let now = WallAndSteadyTime(KeyFiles.nowInWholeSeconds())
         simulateWorkloadPairs(before, after, now)
         simulateLiveFlows(instances, after, now)
     }
@@ -89,7 +89,7 @@ struct PolicyChanges {
 
     /// Returns whether the policy allows the flow, and the deciding rule. A missing policy, or one in audit mode, denies nothing.
     private static func evaluateFlow(
-        _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: PolicyClockReadings
+        _ policy: CompiledPolicy?, _ question: PolicyQuery, _ now: WallAndSteadyTime
     ) -> (Bool, rule: String?) {
         guard let policy else { return (true, nil) }
         let verdict = policy.verdict(question, at: now)
@@ -97,7 +97,7 @@ struct PolicyChanges {
     }
 
     private mutating func simulateWorkloadPairs(
-        _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: PolicyClockReadings
+        _ before: CompiledPolicy?, _ after: CompiledPolicy, _ now: WallAndSteadyTime
     ) {
         for question in permittedFlowQueries(among: configurations) + publishedPortQueries(of: configurations)
         {
@@ -119,13 +119,14 @@ struct PolicyChanges {
         for caller in configurations {
             for callee in configurations {
                 for port in callee.serves
-                where DecisionPreview.configsPermitFlow(from: caller, to: callee, port: port) {
+                where AuthorizationPreview.configsPermitFlow(from: caller, to: callee, port: port) {
                     guard seen.insert("\(caller.workload) \(callee.workload) \(port)").inserted else {
                         continue
                     }
                     for own in subjects.subjects(of: caller.workload) {
                         permitted += subjects.subjects(of: callee.workload).map {
-                            PolicyQuery.forFlow(from: own, to: $0, port, isInspected: callee.isHTTP(port))
+                            PolicyQuery.forInMeshFlow(
+                                from: own, to: $0, port: port, isInspected: callee.isHTTP(port))
                         }
                     }
                 }
@@ -141,14 +142,14 @@ struct PolicyChanges {
             configuration.publish.filter { seen.insert("\(configuration.workload) \($0.spelling)").inserted }
                 .flatMap { publication in
                     subjects.subjects(of: configuration.workload).compactMap {
-                        PolicyQuery.forOutsideClients(publication, of: configuration, $0)
+                        PolicyQuery.forOutsideClients(at: publication, of: configuration, ownSubject: $0)
                     }
                 }
         }
     }
 
     private mutating func simulateLiveFlows(
-        _ instances: [Instance], _ after: CompiledPolicy, _ now: PolicyClockReadings
+        _ instances: [Instance], _ after: CompiledPolicy, _ now: WallAndSteadyTime
     ) {
         var seen: Set<String> = []
         for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
@@ -166,8 +167,8 @@ struct PolicyChanges {
     private func policyQuery(for flow: FlowRecordJSON, at instance: Instance) -> PolicyQuery? {
         guard let to = subjects.subject(ofFlowEnd: flow.json["dst"]), let port = flow.port else { return nil }
         if let from = subjects.subject(ofFlowEnd: flow.json["src"]) {
-            var question = PolicyQuery.forFlow(
-                from: from, to: to, port, isInspected: isDeclaredHTTP(port, of: to.workload))
+            var question = PolicyQuery.forInMeshFlow(
+                from: from, to: to, port: port, isInspected: isDeclaredHTTP(port, of: to.workload))
             if flow.carriesChannels { question.channel = .any }
             return question
         }
@@ -181,7 +182,7 @@ struct PolicyChanges {
     }
 }
 
-extension DecisionPreview {
+extension AuthorizationPreview {
     /// Returns whether both workloads' configurations allow a flow, ignoring certificates and policies.
     static func configsPermitFlow(
         from caller: WorkloadConfiguration, to callee: WorkloadConfiguration, port: ServicePort
@@ -189,12 +190,12 @@ extension DecisionPreview {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
         let own = SidecarInputs(configuration: caller, standing: nil)
         let other = SidecarInputs(configuration: callee, standing: nil)
-        return DecisionPreview.callerDecision(
-            own, callee: callee.workload, calleeInputs: nil, port: port, at: now
+        return AuthorizationPreview.callerSidecarDecision(
+            callerInputs: own, callee: callee.workload, calleeInputs: nil, port: port, at: now
         )
         .isAllowed
-            && DecisionPreview.calleeDecision(
-                other, caller: caller.workload, callerInputs: nil, port: port, at: now
+            && AuthorizationPreview.calleeSidecarDecision(
+                calleeInputs: other, caller: caller.workload, callerInputs: nil, port: port, at: now
             )
             .isAllowed
     }

@@ -11,7 +11,7 @@ import Workloads
 
 /// The content of a policy file: a `PolicyDocument` without its domain, epoch and issue time.
 struct CompiledPolicyFile {
-    var mode = PolicyDocument.Mode.enforce
+    var mode = PolicyDocument.EnforcementMode.enforce
     var unmatched = PolicyDocument.UnmatchedFlowAction.deny
     var discovery = PolicyDocument.HostDiscoveryMode.configs
     var rules: [PolicyRule] = []
@@ -146,7 +146,8 @@ struct PolicyCompiler {
     private mutating func parseKey(_ key: String, _ value: YAMLValue) throws(ConfigurationProblem) {
         switch key {
         case "mode":
-            policy.mode = try PolicyGrammar.parseChoice(value, "mode", PolicyDocument.Mode.allCases, \.name)
+            policy.mode = try PolicyGrammar.parseChoice(
+                value, "mode", PolicyDocument.EnforcementMode.allCases, \.name)
         case "unmatched":
             policy.unmatched = try PolicyGrammar.parseChoice(
                 value, "unmatched", PolicyDocument.UnmatchedFlowAction.allCases, \.name)

@@ -22,7 +22,7 @@ struct PolicyDraft {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicies.allPolicies(paths)
         document =
-            PolicyDocument.merged(held)
+            PolicyDocument.mergeConcurrentPolicies(held)
             ?? PolicyDocument(
                 trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.nowInWholeSeconds(), mode: .enforce,
                 unmatched: .configs)
@@ -56,7 +56,7 @@ struct PolicyDraft {
     func signed() throws(CommandError) -> SignedPolicy {
         var document = document
         let isSame = former.map { document.hasSameRules(as: $0) } ?? false
-        document.prepareAsSuccessor(of: held, rulesChangedAt: isSame ? nil : WallTime.current())
+        document.setEpochAndLedger(toSucceed: held, rulesChangedAt: isSame ? nil : WallTime.current())
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {
@@ -78,7 +78,7 @@ struct PolicyDraft {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }
         let joined = ["it replaces \(held.count) independently signed policies"]
-        guard let former = former ?? PolicyDocument.merged(held) else { return joined }
+        guard let former = former ?? PolicyDocument.mergeConcurrentPolicies(held) else { return joined }
         let lost = held.filter { !$0.document.hasSameRules(as: former) }
         return joined
             + lost.map { policy in

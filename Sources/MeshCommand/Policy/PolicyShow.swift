@@ -22,7 +22,7 @@ struct PolicyShow: Command {
         let paths = options.directories.paths
         let all = try StoredPolicies.allPolicies(paths)
         let held = all.validPolicies
-        guard let policy = held.first, let document = PolicyDocument.merged(held) else {
+        guard let policy = held.first, let document = PolicyDocument.mergeConcurrentPolicies(held) else {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["epoch": .number(0), "hash": .null]))\n"

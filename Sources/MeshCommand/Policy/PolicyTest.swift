@@ -59,9 +59,9 @@ struct PolicyTest: Command {
         // Test every pair of instances, because a flow may be routed to an instance for which it is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
-                let question = PolicyQuery.forFlow(
-                    from: own, to: other, port, isInspected: changes.isDeclaredHTTP(port, of: callee))
-                let verdict = policy.verdict(question, at: PolicyClockReadings(KeyFiles.nowInWholeSeconds()))
+                let question = PolicyQuery.forInMeshFlow(
+                    from: own, to: other, port: port, isInspected: changes.isDeclaredHTTP(port, of: callee))
+                let verdict = policy.verdict(question, at: WallAndSteadyTime(KeyFiles.nowInWholeSeconds()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }
         }

@@ -66,7 +66,7 @@ struct SplitReport {
 
     /// Returns a warning for each version that has a share but isn't running, and for each running version that has no share.
     func versionMismatchWarnings(for shares: [TrafficSplit.VersionWeight]) -> String {
-        let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
+        let place = ParsedTrafficSplit(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
         let taken = Set(running.compactMap { place.shareIndex(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")
         let missing = shares.indices.filter { !taken.contains($0) && shares[$0].weight > 0 }.map {
@@ -86,7 +86,7 @@ struct SplitReport {
                 "\(name) has no traffic split: any instance can receive any flow",
                 fix: "create one with mesh policy split \(name.name) 1.4=95 2.0=5")
         }
-        let place = VersionShares(split)
+        let place = ParsedTrafficSplit(split)
         func seen(_ index: Int) -> Int {
             let own = opened.filter { place.shareIndex(of: VersionPrefix(stated: $0.key)) == index }.values
             return max(own.reduce(0) { $0 + $1.atCaller }, own.reduce(0) { $0 + $1.atCallee })

@@ -16,7 +16,7 @@ package struct RunnerRunIdentity: Hashable, Sendable {
     package var number: UInt64
     /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
-    /// The time at which this machine was restored from the host's backup (see `HostRestorationRecord`), or 0 if it wasn't restored.
+    /// The time at which this machine was restored from the host's backup (see `HostRestoredFromBackupRecord`), or 0 if it wasn't restored.
     package var restoration: UInt64
     /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
     package var code: [UInt8] = []
@@ -58,7 +58,7 @@ package struct ClonedHostDetector: Sendable {
     /// - Returns: whether the sender is another, newly seen runner process, which should be sent a heartbeat immediately.
     package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
         // Ignore this runner's own heartbeats. Also ignore a runner with a different restoration time: that is a conflict between
-        // a restored host and its original, which `HostRestorationRecord` settles.
+        // a restored host and its original, which `HostRestoredFromBackupRecord` settles.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == authenticationCode(for: own) { isClone = true }
         if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }

@@ -11,13 +11,13 @@ import Workloads
 
 /// Owns the admin socket, and routes its requests.
 final class AdminServer {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private var socket: AdminSocket?
     private lazy var pings = PingHandler(driver)
-    private lazy var drills = CutDrillHandler(driver)
+    private lazy var drills = CutLatencyDrillHandler(driver)
     private lazy var replacement = SidecarReplacementHandler(driver)
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     func open() {
         let path = driver.instanceDirectory + "/" + MeshPaths.adminSocketName
@@ -40,13 +40,15 @@ final class AdminServer {
     }
 
     func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
-        guard let route = AdminRoute(request) else { return answer(AdminRoute.errorResponse(of: request)) }
+        guard let route = AdminSocketRoute(request) else {
+            return answer(AdminSocketRoute.unmatchedRouteResponse(for: request))
+        }
         switch route {
         case .live: answer(.text(200, "live"))
         case .ready:
             answer(readinessResponse())
         case .metrics:
-            afterHTTPProxySync { [self] in
+            whenHTTPProxyIsUpToDate { [self] in
                 answer(
                     AdminResponse(
                         status: 200, contentType: PrometheusTextWriter.contentType,
@@ -57,29 +59,29 @@ final class AdminServer {
         case .status: answer(StatusHandler(driver: driver).statusResponse())
         case .identity: answer(IdentityHandler(driver: driver).identityResponse())
         case .certificates: answer(IdentityHandler(driver: driver).certificatesResponse())
-        case .describeReplacement: replacement.describeReplacement(answer)
+        case .describeReplacement: replacement.reportReplacementInfo(answer)
         case .reload:
             let response: AdminResponse = reloadConfiguration(request.body)
-            afterHTTPProxySync { answer(response) }
-        case .renew: answer(IdentityHandler(driver: driver).startRenewal())
+            whenHTTPProxyIsUpToDate { answer(response) }
+        case .renew: answer(IdentityHandler(driver: driver).startCertificateRenewal())
         case .shutdown: answer(shutDown())
         case .withdraw:
             guard driver.isBeside else {
                 return answer(.text(409, "only a sidecar with --beside can be withdrawn"))
             }
-            driver.drainer.redirectCallers { answer(.text(200, "withdrawn")) }
+            driver.drainer.redirectNewCallersToOtherInstances { answer(.text(200, "withdrawn")) }
         case .ping: pings.ping(request.body, answer)
-        case .pingLarge: pings.pingLarge(request.body, answer)
+        case .pingLarge: pings.handleLargePingRequest(request.body, answer)
         case .drill: drills.startDrill(request.body, answer)
         case .readiness: answer(setReadiness(request.body))
         case .replace: answer(replacement.startReplacement(request.body))
-        case .cut: answer(cutOutboundConnections(request.body))
+        case .cut: answer(cutConnectionsOfCallRule(requestBody: request.body))
         }
     }
 
     /// Calls `body` once the HTTP proxy process, if any, has applied the current rules and reported its counters.
-    private func afterHTTPProxySync(_ body: @escaping () -> Void) {
-        if let http = driver.http { http.synchronizeWithProcess { _ in body() } } else { body() }
+    private func whenHTTPProxyIsUpToDate(_ body: @escaping () -> Void) {
+        if let http = driver.http { http.waitForProcessToCatchUp { _ in body() } } else { body() }
     }
 
     private func readinessResponse() -> AdminResponse {
@@ -111,7 +113,7 @@ final class AdminServer {
 
     private func flowsResponse() -> AdminResponse {
         let now = Now.current()
-        let outside = driver.ports.portProxy?.connectedClients() ?? []
+        let outside = driver.ports.portProxy?.connectedClientReports() ?? []
         let live =
             driver.core.liveFlowRecords(at: now)
             + outside.compactMap { driver.core.flowRecord(for: $0, at: now) }
@@ -159,12 +161,12 @@ final class AdminServer {
         if let problem = driver.ports.openPortsForReload(new) { return .text(409, problem) }
         let changed = old.changedReloadableKeys(in: new)
         if !changed.isEmpty {
-            driver.submit(.configuration(new))
-            driver.channels.applyConfiguration()
+            driver.submitToCore(.configuration(new))
+            driver.channels.updateStreamChannelPatterns()
             driver.tap.warnIfEgressOverlapsMesh()
-            if new.records == .required { driver.recorder.writer.openEagerly() }
+            if new.records == .required { driver.recorder.writer.openRecordFileNow() }
             driver.recorder.configureSpanExporter(for: driver.core.configuration)
-            FlowRecordSweeper.saveAccessRules(new.accessRules, in: driver.paths)
+            FlowRecordSweeper.saveWorkloadAccessRules(new.accessRules, in: driver.paths)
             driver.files.saveConfiguration(new)
             driver.logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
             if new.isBeside {
@@ -177,12 +179,12 @@ final class AdminServer {
     }
 
     /// Cuts the open connections of one `calls` entry. New connections are still allowed.
-    private func cutOutboundConnections(_ body: [UInt8]) -> AdminResponse {
+    private func cutConnectionsOfCallRule(requestBody body: [UInt8]) -> AdminResponse {
         let text = String(decoding: body, as: UTF8.self)
         guard let call = driver.core.configuration.calls.first(where: { $0.spelling == text }) else {
             return .text(404, "request body matches no entry in calls")
         }
-        driver.submit(.cutCalls(call.target, call.port))
+        driver.submitToCore(.cutCalls(call.target, call.port))
         return .text(200, "cut")
     }
 
@@ -192,7 +194,7 @@ final class AdminServer {
         guard ["ready", "unready"].contains(word) else {
             return .text(400, "request body must be \"ready\" or \"unready\"")
         }
-        driver.submit(.readiness(word == "ready"))
+        driver.submitToCore(.readiness(word == "ready"))
         return .text(200, word)
     }
 
@@ -200,7 +202,7 @@ final class AdminServer {
     /// workload exits.
     private func shutDown() -> AdminResponse {
         let launcher = getppid()
-        guard launcher == LauncherLink.processID, kill(launcher, SIGTERM) == 0 else {
+        guard launcher == LauncherConnection.processID, kill(launcher, SIGTERM) == 0 else {
             return .text(500, "cannot signal mesh-launch: \(SystemError("kill(\(launcher))"))")
         }
         return .json { $0.member("launcher_pid", launcher) }

@@ -7,9 +7,9 @@ import Workloads
 
 /// Measures how long it takes to cut connections (close them after they lose authorization), and attributes cuts to policy changes.
 final class CutLatencyTracker {
-    private(set) var latencies = CutLatencies()
+    private(set) var latencies = CutLatencyHistograms()
     /// The most recent policy change, or nil if the current policy is the first that this sidecar has seen.
-    private(set) var policyChange: PolicyChangeReport?
+    private(set) var policyChange: PolicyClosedFlowsReport?
     /// The connections that peers have closed as unauthorized since the last policy change, oldest first.
     private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
     /// When the event being handled arrived or was due. Cut latency is measured from this time.
@@ -17,8 +17,8 @@ final class CutLatencyTracker {
     /// Whether the event being handled is a peer's reset of a connection.
     private var isHandlingReset = false
 
-    func recordCutLatency(reason: CloseReason) {
-        latencies.add(reason, MonotonicTime.current() - inputTime)
+    func recordLatencyOfCurrentCut(reason: CloseReason) {
+        latencies.recordCut(reason: reason, latency: MonotonicTime.current() - inputTime)
     }
 
     func recordFlowClose(_ record: FlowRecord) {
@@ -30,17 +30,17 @@ final class CutLatencyTracker {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))
         }
-        if policyChange?.isCauseOfClose(at: now) == true {
-            policyChange?.addClosedFlow(record.flow, after: now - inputTime)
+        if policyChange?.isWithinAttributionWindow(now) == true {
+            policyChange?.addClosedFlow(record.flow, timeSincePolicyChange: now - inputTime)
         }
     }
 
     /// Starts tracking a policy change, including flows already cut by peers that received the policy
     /// earlier.
-    func startPolicyChange(_ head: PolicyEpochAndHash) {
-        var change = PolicyChangeReport(head: head, at: inputTime)
-        for cut in recentCuts where change.isCauseOfClose(at: cut.time) {
-            change.addClosedFlow(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
+    func startTrackingPolicyChange(_ head: PolicyEpochAndHash) {
+        var change = PolicyClosedFlowsReport(head: head, at: inputTime)
+        for cut in recentCuts where change.isWithinAttributionWindow(cut.time) {
+            change.addClosedFlow(cut.flow, timeSincePolicyChange: MonotonicTime.Duration(nanoseconds: 0))
         }
         // Clear the list, so that each cut is attributed to only one policy change, however soon the next follows.
         recentCuts = []
@@ -48,7 +48,7 @@ final class CutLatencyTracker {
     }
 
     /// Records the start of an event. Call this before the sidecar core handles each input.
-    func beginEvent(at time: MonotonicTime, isPeerReset isReset: Bool) {
+    func recordEventStart(at time: MonotonicTime, isPeerReset isReset: Bool) {
         inputTime = time
         isHandlingReset = isReset
     }

@@ -53,7 +53,7 @@ struct FlowMetrics {
         var peer: String { direction == .outbound ? destination : source }
     }
 
-    struct Totals {
+    struct FlowAndByteCounts {
         var opened: UInt64 = 0
         var closed: UInt64 = 0
         /// The bytes sent by flows that have closed.
@@ -61,10 +61,10 @@ struct FlowMetrics {
         var received: UInt64 = 0
     }
 
-    private(set) var totals: [Key: Totals] = [:]
+    private(set) var totals: [Key: FlowAndByteCounts] = [:]
     /// Caches the most recently used key and its index in `totals`. Most flow records have the same key, and hashing a key's five
     /// strings is slow.
-    private var last: (key: Key, index: Dictionary<Key, Totals>.Index)?
+    private var last: (key: Key, index: Dictionary<Key, FlowAndByteCounts>.Index)?
     /// The number of flows that a sidecar closed, rather than a workload, by reason.
     private(set) var cuts: [CloseReason: UInt64] = [:]
     private(set) var refused: [CloseReason: UInt64] = [:]
@@ -77,9 +77,9 @@ struct FlowMetrics {
         case .minute, .repeated: break
         case .denied: if record.port.port == 0 { names += 1 } else { denied += 1 }
         case .refused: if let reason = record.reason { refused[reason, default: 0] += 1 }
-        case .open: updateTotals(record) { $0.opened += 1 }
+        case .open: updateTotals(for: record) { $0.opened += 1 }
         case .close:
-            updateTotals(record) {
+            updateTotals(for: record) {
                 $0.closed += 1
                 $0.sent &+= record.bytesSent
                 $0.received &+= record.bytesReceived
@@ -89,13 +89,13 @@ struct FlowMetrics {
     }
 
     /// Returns the sorted totals, including the bytes that the flows in `open` have transferred so far.
-    func totals(with open: [FlowRecord]) -> [(key: Key, totals: Totals)] {
+    func sortedTotals(includingOpenFlows open: [FlowRecord]) -> [(key: Key, totals: FlowAndByteCounts)] {
         var all = totals
         for record in open {
             let key =
                 all[Key(record)] == nil ? Key(overflow: record.direction, record.port.protocol) : Key(record)
-            all[key, default: Totals()].sent &+= record.bytesSent
-            all[key, default: Totals()].received &+= record.bytesReceived
+            all[key, default: FlowAndByteCounts()].sent &+= record.bytesSent
+            all[key, default: FlowAndByteCounts()].received &+= record.bytesReceived
         }
         return all.sorted {
             (
@@ -109,13 +109,13 @@ struct FlowMetrics {
         }.map { (key: $0.key, totals: $0.value) }
     }
 
-    private mutating func updateTotals(_ record: FlowRecord, _ change: (inout Totals) -> Void) {
+    private mutating func updateTotals(for record: FlowRecord, _ change: (inout FlowAndByteCounts) -> Void) {
         var key = Key(record)
         if let last, last.key == key { return change(&totals.values[last.index]) }
         if totals[key] == nil, totals.count >= Limits.metricSeriesMaximum {
             key = Key(overflow: record.direction, record.port.protocol)
         }
-        change(&totals[key, default: Totals()])
+        change(&totals[key, default: FlowAndByteCounts()])
         last = totals.index(forKey: key).map { (key, $0) }
     }
 }

@@ -8,7 +8,7 @@ import Workloads
 
 /// Handles `GET /identity`, `GET /certificates` and `POST /renew`, which concern the certificates of this sidecar and its peers.
 struct IdentityHandler {
-    let driver: Driver
+    let driver: SidecarDriver
 
     func identityResponse() -> AdminResponse {
         guard let source = driver.identity.credentials else {
@@ -24,11 +24,11 @@ struct IdentityHandler {
             json.member("trust_domain_id", credential.bundle.id.description)
             json.member("bundle", credential.bundle.sequence)
             json.member("serial", credential.certificate.serial)
-            json.member("chain", array: Self.chain(of: credential)) { writer, certificate in
-                writer.writeObject { Self.write(certificate, at: now.wall, to: &$0) }
+            json.member("chain", array: Self.certificateChain(of: credential)) { writer, certificate in
+                writer.writeObject { Self.writeCertificate(certificate, at: now.wall, to: &$0) }
             }
             json.member("bundle_roots", strings: credential.bundle.roots.map { $0.signingKey.keyID.hex })
-            Self.write(credential.certificate.executable, to: &json)
+            Self.writeExecutable(credential.certificate.executable, to: &json)
             writeRenewal(of: credential, at: now, to: &json)
             json.member("replaced_keys", array: source.replaced) { writer, old in
                 writer.writeObject {
@@ -37,13 +37,13 @@ struct IdentityHandler {
                 }
             }
             json.member("peers", array: driver.core.sessions) { writer, peer in
-                writer.writeObject { Self.write(peer.peer, bundle: peer.bundle, to: &$0) }
+                writer.writeObject { Self.writePeer(peer.peer, bundleSequence: peer.bundle, to: &$0) }
             }
         }
     }
 
     /// Returns the leaf, issuer and root certificates, in that order.
-    static func chain(of credential: Credential) -> [Certificate] {
+    static func certificateChain(of credential: Credential) -> [Certificate] {
         let issuer = credential.chain.prefix(1)
         let root = credential.bundle.roots.filter { $0.signingKey.keyID == issuer.first?.issuerKeyID }
         return [credential.certificate] + issuer + root
@@ -59,7 +59,9 @@ struct IdentityHandler {
         json.member("renewal_problem", driver.core.renewalProblem)
     }
 
-    private static func write(_ certificate: Certificate, at now: WallTime, to json: inout JSONWriter) {
+    private static func writeCertificate(
+        _ certificate: Certificate, at now: WallTime, to json: inout JSONWriter
+    ) {
         let life = CertificateLifetime(of: certificate)
         json.member("kind", "\(certificate.kind)")
         json.member("identity", certificate.identity?.description)
@@ -75,7 +77,7 @@ struct IdentityHandler {
         json.member("overdue", life.isRenewalOverdue(at: now))
     }
 
-    private static func write(
+    private static func writeExecutable(
         _ executable: CertificateContents.AttestedExecutable?, to json: inout JSONWriter
     ) {
         guard let executable else { return json.member("executable", nil) }
@@ -87,7 +89,9 @@ struct IdentityHandler {
         }
     }
 
-    private static func write(_ peer: SessionPeer, bundle: UInt64?, to json: inout JSONWriter) {
+    private static func writePeer(
+        _ peer: SessionPeer, bundleSequence bundle: UInt64?, to json: inout JSONWriter
+    ) {
         json.member("identity", peer.certificate.identity?.description)
         json.member("serial", peer.certificate.serial)
         if let bundle { json.member("bundle", bundle) } else { json.member("bundle", nil) }
@@ -97,7 +101,7 @@ struct IdentityHandler {
     }
 
     /// Handles `POST /renew` by starting a certificate renewal. The client sees the new serial number in `/identity` once it completes.
-    func startRenewal() -> AdminResponse {
+    func startCertificateRenewal() -> AdminResponse {
         guard let serial = driver.identity.credentials?.current.certificate.serial else {
             return .text(503, "no certificate has been issued yet")
         }

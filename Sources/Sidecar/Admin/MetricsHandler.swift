@@ -9,10 +9,11 @@ import Workloads
 
 /// Handles `GET /metrics`. Metrics use the names of Linkerd's and Istio's TCP metrics where those apply.
 struct MetricsHandler {
-    let driver: Driver
+    let driver: SidecarDriver
 
     func renderMetrics() -> String {
-        let totals = driver.recorder.metrics.totals(with: driver.core.liveFlowRecords(at: Now.current()))
+        let totals = driver.recorder.metrics.sortedTotals(
+            includingOpenFlows: driver.core.liveFlowRecords(at: Now.current()))
         var text = PrometheusTextWriter()
         Self.writeLinkerdTCPMetrics(totals, to: &text)
         Self.writeIstioMetrics(totals, to: &text)
@@ -23,13 +24,13 @@ struct MetricsHandler {
         return text.text
     }
 
-    private typealias Series = [(key: FlowMetrics.Key, totals: FlowMetrics.Totals)]
+    private typealias Series = [(key: FlowMetrics.Key, totals: FlowMetrics.FlowAndByteCounts)]
 
     /// Uses the metric names of linkerd's proxy. Written bytes go to the peer, and read bytes come from it.
     private static func writeLinkerdTCPMetrics(_ series: Series, to text: inout PrometheusTextWriter) {
         func family(
             _ name: String, _ kind: MetricKind, _ help: String,
-            _ value: (FlowMetrics.Totals) -> UInt64
+            _ value: (FlowMetrics.FlowAndByteCounts) -> UInt64
         ) {
             text.addFamily(name, kind, help) { family in
                 for (key, totals) in series {
@@ -53,7 +54,8 @@ struct MetricsHandler {
     /// Writes the flow metrics under Istio's names. At both caller and callee, request bytes count as "received" and response
     /// bytes as "sent".
     private static func writeIstioMetrics(_ series: Series, to text: inout PrometheusTextWriter) {
-        func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.Totals) -> UInt64) {
+        func family(_ name: String, _ help: String, _ value: (Bool, FlowMetrics.FlowAndByteCounts) -> UInt64)
+        {
             text.addFamily(name, .counter, help) { family in
                 for (key, totals) in series {
                     family.addSample(istioLabels(of: key), value(key.direction == .outbound, totals))
@@ -71,7 +73,7 @@ struct MetricsHandler {
     }
 
     private static func istioLabels(of key: FlowMetrics.Key) -> [(String, String)] {
-        func peerLabels(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
+        func workloadLabels(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
             let workload = (try? SPIFFEIdentity(parsing: identity))?.workload
             return [
                 ("\(side)_workload", workload?.name ?? "unknown"),
@@ -80,8 +82,8 @@ struct MetricsHandler {
             ]
         }
         return [("reporter", key.direction == .outbound ? "source" : "destination")]
-            + peerLabels("source", key.source, key.sourceVersion)
-            + peerLabels("destination", key.destination, key.destinationVersion)
+            + workloadLabels("source", key.source, key.sourceVersion)
+            + workloadLabels("destination", key.destination, key.destinationVersion)
             + [("request_protocol", key.flowProtocol.description)]
     }
 
@@ -347,14 +349,14 @@ struct MetricsHandler {
                 $0.addSample([], seconds: left)
             }
         }
-        driver.cuts.latencies.write(to: &text)
+        driver.cuts.latencies.writeHistograms(to: &text)
     }
 
     /// Writes the expiry of each certificate in the chain, and whether its renewal is overdue.
     private func writeCertificateMetrics(to text: inout PrometheusTextWriter) {
         guard let credential = driver.identity.credentials?.current else { return }
         let now = Now.current().wall
-        let chain = IdentityHandler.chain(of: credential)
+        let chain = IdentityHandler.certificateChain(of: credential)
         text.addFamily(
             "mesh_identity_cert_expiration_timestamp_seconds", .gauge,
             "Expiry of each certificate in the chain, as Unix time."

@@ -14,16 +14,16 @@ import Transport
 import Workloads
 
 final class MetricsPortServer {
-    private let driver: Driver
+    private let driver: SidecarDriver
     /// The accepted connections, oldest first.
     private var connections: [any Channel] = []
 
     private static let connectionsMaximum: Int = 32
 
-    private init(_ driver: Driver) { self.driver = driver }
+    private init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Starts listening on the metrics port, if one is configured.
-    static func open(driver: Driver) throws(SystemError) {
+    static func open(driver: SidecarDriver) throws(SystemError) {
         guard let number = driver.core.configuration.metricsPort else { return }
         let socket: Int32 = mesh_publish([UInt8](), 0, number, 1)
         guard socket >= 0 else { throw SystemError("bind(\(number))") }
@@ -52,7 +52,7 @@ final class MetricsPortServer {
         if let path = ["/metrics", "/ready", "/live"].first(where: asks) {
             driver.admin.respond(to: AdminRequest(method: .get, path: path, body: []), answer)
         } else if asks(for: "/drained") {
-            awaitDrain(until: .current() + StandaloneSidecarMode.drainTimeout, on: channel, answer)
+            respondWhenDrained(until: .current() + StandaloneSidecarMode.drainTimeout, on: channel, answer)
         } else {
             answer(.text(404, "this port serves GET /metrics, /ready, /live and /drained"))
         }
@@ -60,14 +60,14 @@ final class MetricsPortServer {
 
     /// Responds once the sidecar has drained or `deadline` has passed. A Pod's stop hook waits for this response, so that the
     /// application can finish serving open connections.
-    private func awaitDrain(
+    private func respondWhenDrained(
         until deadline: MonotonicTime, on channel: any Channel, _ answer: @escaping (AdminResponse) -> Void
     ) {
         guard channel.isActive else { return }
         guard !driver.drainer.isDrained else { return answer(.text(200, "drained")) }
         guard MonotonicTime.current() < deadline else { return answer(.text(200, "timed out")) }
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(50)) { [self] in
-            awaitDrain(until: deadline, on: channel, answer)
+            respondWhenDrained(until: deadline, on: channel, answer)
         }
     }
 

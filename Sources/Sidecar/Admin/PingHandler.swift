@@ -13,33 +13,36 @@ final class PingHandler {
     private static let pingTimeout = TimeAmount.seconds(4)
     private static let pongTimeout = TimeAmount.seconds(2)
 
-    private let driver: Driver
+    private let driver: SidecarDriver
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Handles `POST /ping`. The body names the target workload as `namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         guard let name = Self.parseWorkloadName(in: body, answer) else { return }
-        guard driver.stage == .ready, let view = driver.core.peerView(of: name, at: Now.current()) else {
+        guard driver.stage == .ready, let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
+        else {
             return answer(.text(409, "\(driver.workload) cannot ping \(name): same workload, or not ready"))
         }
         guard view.isCalled || view.session != nil else {
             return answer(
                 .text(404, "\(name) is neither in the calls of \(driver.workload) nor connected to it"))
         }
-        driver.submit(.wanted(name))
-        awaitSession(with: name, until: .now() + Self.pingTimeout, answer)
+        driver.submitToCore(.wanted(name))
+        awaitSessionThenPing(with: name, until: .now() + Self.pingTimeout, answer)
     }
 
     /// Handles `POST /ping/large`. The body is the `namespace/name` of a workload with which this sidecar has a session.
-    func pingLarge(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
+    func handleLargePingRequest(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         guard let name = Self.parseWorkloadName(in: body, answer) else { return }
-        guard let id = driver.core.peerView(of: name, at: Now.current())?.session?.link,
+        guard let id = driver.core.peerWorkloadStatus(of: name, at: Now.current())?.session?.link,
             let link = driver.sessions.links[id]
         else {
             return answer(.text(409, "\(driver.workload) has no session with \(name)"))
         }
-        ping(link, isLarge: true) { roundTrip in answer(.json { $0.member("answered", roundTrip != nil) }) }
+        sendPing(on: link, isLarge: true) { roundTrip in
+            answer(.json { $0.member("answered", roundTrip != nil) })
+        }
     }
 
     /// Parses a workload name, or responds with status 400 and returns nil.
@@ -55,10 +58,10 @@ final class PingHandler {
 
     /// Waits until there is a session with `name` and the callee has sent its per-port access decisions, or until `deadline`.
     /// Then measures the round trip and responds.
-    private func awaitSession(
+    private func awaitSessionThenPing(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
-        let view = driver.core.peerView(of: name, at: Now.current())
+        let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         let isComplete =
             view?.session != nil
             && (view?.outbound != nil && view?.isSettled == true || view?.isCalled == false)
@@ -67,12 +70,12 @@ final class PingHandler {
         }
         let bound = NIOLoopBound((self, answer), eventLoop: driver.loop)
         driver.loop.scheduleTask(in: .milliseconds(2)) {
-            bound.value.0.awaitSession(with: name, until: deadline, bound.value.1)
+            bound.value.0.awaitSessionThenPing(with: name, until: deadline, bound.value.1)
         }
     }
 
     private func measureRoundTrip(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
-        let view = driver.core.peerView(of: name, at: Now.current())
+        let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
             return answer(pingResponse(name, roundTrip: nil))
         }
@@ -80,12 +83,12 @@ final class PingHandler {
         for other in view?.instances ?? [] where other.link != id {
             driver.sessions.links[other.link]?.ping { _ in }
         }
-        ping(link, isLarge: false) { [unowned self] in answer(pingResponse(name, roundTrip: $0)) }
+        sendPing(on: link, isLarge: false) { [unowned self] in answer(pingResponse(name, roundTrip: $0)) }
     }
 
     /// Pings the peer on `link`. Calls `answered` exactly once, with the round-trip time, or with nil after a timeout.
-    private func ping(
-        _ link: PeerLink, isLarge: Bool, _ answered: @escaping (MonotonicTime.Duration?) -> Void
+    private func sendPing(
+        on link: PeerLink, isLarge: Bool, _ answered: @escaping (MonotonicTime.Duration?) -> Void
     ) {
         var isAnswered = false
         let finish = { (roundTrip: MonotonicTime.Duration?) in
@@ -99,7 +102,7 @@ final class PingHandler {
     }
 
     private func pingResponse(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
-        let view = driver.core.peerView(of: name, at: Now.current())
+        let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         let link = view?.session.flatMap { driver.sessions.links[$0.link] }
         return .json { json in
             json.member("from", driver.workload.description)
@@ -122,7 +125,9 @@ final class PingHandler {
         }
     }
 
-    private static func write(_ session: PeerView.Session, _ link: PeerLink?, to json: inout JSONWriter) {
+    private static func write(
+        _ session: PeerWorkloadStatus.SessionStatus, _ link: PeerLink?, to json: inout JSONWriter
+    ) {
         json.member("session") { json in
             json.member("handshake", "Noise_XK_25519_ChaChaPoly_SHA256")
             json.member("key_agreement", link?.isHybrid == true ? "X25519+ML-KEM-768" : "X25519")
@@ -138,7 +143,7 @@ final class PingHandler {
         }
     }
 
-    private static func write(_ port: PeerView.Port, to writer: inout JSONWriter) {
+    private static func write(_ port: PeerWorkloadStatus.PortAccess, to writer: inout JSONWriter) {
         writer.writeObject {
             $0.member("port", port.port.port)
             $0.member("protocol", port.port.protocol.description)
@@ -148,7 +153,7 @@ final class PingHandler {
     }
 
     /// Writes all of the callee's instances for `mesh ping`, including those that receive no connections.
-    private func writeAllInstances(of view: PeerView, to json: inout JSONWriter) {
+    private func writeAllInstances(of view: PeerWorkloadStatus, to json: inout JSONWriter) {
         json.member("instances", array: view.instances) { writer, known in
             writer.writeObject {
                 StatusHandler.writeInstance(known, to: &$0)

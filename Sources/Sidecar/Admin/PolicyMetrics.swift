@@ -6,10 +6,10 @@ import SidecarProtocol
 import Transport
 
 /// Histograms of the time from withdrawing a flow's permission to closing its socket, by reason.
-struct CutLatencies {
-    private struct Histogram {
+struct CutLatencyHistograms {
+    private struct LatencyBuckets {
         /// The number of latencies in each bucket of `bounds`. An extra last element counts the latencies above the highest bound.
-        var counts = [UInt64](repeating: 0, count: CutLatencies.bounds.count + 1)
+        var counts = [UInt64](repeating: 0, count: CutLatencyHistograms.bounds.count + 1)
         var sum = 0.0
     }
 
@@ -19,17 +19,19 @@ struct CutLatencies {
         (0.1, "0.1"), (1, "1"), (5, "5"),
     ]
 
-    private var histograms: [CloseReason: Histogram] = [:]
+    private var histograms: [CloseReason: LatencyBuckets] = [:]
 
-    mutating func add(_ reason: CloseReason, _ duration: MonotonicTime.Duration) {
+    mutating func recordCut(reason: CloseReason, latency duration: MonotonicTime.Duration) {
         guard reason.isLossOfAuthorization else { return }
         let seconds = duration.seconds
-        let index = CutLatencies.bounds.firstIndex { seconds <= $0.seconds } ?? CutLatencies.bounds.count
-        histograms[reason, default: Histogram()].counts[index] += 1
+        let index =
+            CutLatencyHistograms.bounds.firstIndex { seconds <= $0.seconds }
+            ?? CutLatencyHistograms.bounds.count
+        histograms[reason, default: LatencyBuckets()].counts[index] += 1
         histograms[reason]?.sum += seconds
     }
 
-    func write(to text: inout PrometheusTextWriter) {
+    func writeHistograms(to text: inout PrometheusTextWriter) {
         text.addFamily(
             "mesh_authz_cut_latency_seconds", .histogram,
             "Time from a flow losing its permission until the flow is cut."
@@ -37,7 +39,9 @@ struct CutLatencies {
             for (reason, histogram) in histograms.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
                 var buckets: [(bound: String, count: UInt64)] = []
                 var total: UInt64 = 0
-                for (bound, count) in zip(CutLatencies.bounds.map(\.text) + ["+Inf"], histogram.counts) {
+                for (bound, count) in zip(
+                    CutLatencyHistograms.bounds.map(\.text) + ["+Inf"], histogram.counts)
+                {
                     total += count
                     buckets.append((bound, total))
                 }
@@ -48,7 +52,7 @@ struct CutLatencies {
 }
 
 /// The flows that a policy change closed on this sidecar, which `mesh policy apply` reports.
-struct PolicyChangeReport {
+struct PolicyClosedFlowsReport {
     let head: PolicyEpochAndHash
     private(set) var flowCount = 0
     /// The IDs of the closed flows, up to a limit, so that a flow that both ends report is counted only once.
@@ -66,13 +70,13 @@ struct PolicyChangeReport {
 
     /// Returns whether a flow that closed at `time` counts as closed by this policy change. `time` may be shortly before or after
     /// `adoptedAt`, because the peer may receive the policy earlier or later than this sidecar.
-    func isCauseOfClose(at time: MonotonicTime) -> Bool {
-        max(time - adoptedAt, adoptedAt - time) <= PolicyChangeReport.spread
+    func isWithinAttributionWindow(_ time: MonotonicTime) -> Bool {
+        max(time - adoptedAt, adoptedAt - time) <= PolicyClosedFlowsReport.spread
     }
 
     static let spread = MonotonicTime.Duration.seconds(2)
 
-    mutating func addClosedFlow(_ flow: FlowID?, after duration: MonotonicTime.Duration) {
+    mutating func addClosedFlow(_ flow: FlowID?, timeSincePolicyChange duration: MonotonicTime.Duration) {
         flowCount += 1
         self.duration = max(self.duration, duration)
         if let flow, flows.count < Limits.policyChangeFlowsMaximum { flows.append(flow) }

@@ -20,11 +20,11 @@ final class SidecarReplacementHandler {
     private static let lastRequestsDuration = TimeAmount.milliseconds(300)
     private static let gatewayDrainDuration = TimeAmount.hours(24)
 
-    private let driver: Driver
+    private let driver: SidecarDriver
     /// Whether a replacement is in progress.
     private var isReplacing = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     private var supportsHandover: Bool {
         driver.isGateway && !driver.isBeside
@@ -32,7 +32,7 @@ final class SidecarReplacementHandler {
     }
 
     /// Handles `GET /replace`, which returns the information needed to plan a replacement.
-    func describeReplacement(_ answer: @escaping (AdminResponse) -> Void) {
+    func reportReplacementInfo(_ answer: @escaping (AdminResponse) -> Void) {
         func complete(_ role: String?) {
             answer(
                 .json {
@@ -44,7 +44,7 @@ final class SidecarReplacementHandler {
                 })
         }
         guard let state = driver.replica.state, driver.replica.isStrong else { return complete(nil) }
-        state.requestRole(complete)
+        state.queryReplicaRole(completion: complete)
     }
 
     /// Handles `POST /replace`, which starts the replacement. The body is the drain timeout for callers' connections, in seconds.
@@ -58,7 +58,7 @@ final class SidecarReplacementHandler {
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
         // Defer the work, so that it runs after the response has been sent.
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
-            guard !supportsHandover else { return handOverGateway() }
+            guard !supportsHandover else { return handOverToNewGateway() }
             driver.sessions.announceDeparture { [self] in
                 waitForCondition(
                     until: deadline, isMet: { [self] in !driver.core.hasCallerConnection }, then: drainAndStop
@@ -69,21 +69,21 @@ final class SidecarReplacementHandler {
     }
 
     private func drainAndStop() {
-        driver.dials.handOverListeners()
+        driver.dials.leaveListenersToNextSidecar()
         driver.ports.stopAccepting()
         // Announce the departure only for a strongly consistent state replica. An eventually consistent replica restarts under
         // the same name.
-        if driver.replica.isStrong { driver.replica.announceDeparture() }
+        if driver.replica.isStrong { driver.replica.tellStateProcessToLeave() }
         func isQuiet() -> Bool {
             driver.router.flows.isEmpty && driver.router.closingCount == 0
                 && !(driver.replica.isStrong && driver.replica.isLeader)
-                && driver.ports.portProxy?.connectedClients().isEmpty != false
+                && driver.ports.portProxy?.connectedClientReports().isEmpty != false
         }
         waitForCondition(
             until: .now() + Self.lastRequestsDuration, isMet: isQuiet, then: driver.stopImmediately)
     }
 
-    private func handOverGateway() {
+    private func handOverToNewGateway() {
         driver.ports.stopAccepting()
         driver.admin.closeAndForgetSocket()
         driver.launcher.send(.handsOver)

@@ -11,7 +11,7 @@ import Workloads
 
 /// Handles `GET /status`, which returns a summary of the sidecar's state.
 struct StatusHandler {
-    let driver: Driver
+    let driver: SidecarDriver
 
     func statusResponse() -> AdminResponse {
         let status = driver.core.status
@@ -49,7 +49,7 @@ struct StatusHandler {
                 }
             }
             driver.ports.writeStatus(to: &json)
-            writeChannelPeers(to: &json)
+            writePubSubPeers(to: &json)
             json.member("refusals", array: driver.core.refusals.sorted) { writer, refusal in
                 writer.writeObject {
                     $0.member("tried", refusal.record.attempt?.name)
@@ -71,7 +71,7 @@ struct StatusHandler {
         json.member("datapath", driver.isBeside ? "beside" : driver.network?.datapath.rawValue)
         if driver.isBeside {
             json.member("unprotected", strings: StandaloneSidecarMode.unprotected)
-            if let ports = driver.program.unprotectedPorts() {
+            if let ports = driver.program.portsReachableWithoutSidecar() {
                 json.member("exposed_ports", strings: ports.map(\.description))
             }
         }
@@ -150,7 +150,7 @@ struct StatusHandler {
     }
 
     /// Writes the peers that currently publish to or subscribe to the program's channels, with their message counts.
-    private func writeChannelPeers(to json: inout JSONWriter) {
+    private func writePubSubPeers(to json: inout JSONWriter) {
         guard driver.core.configuration.hasChannels else { return }
         let heard = driver.channels.publishers.values.sorted { $0.peer < $1.peer }
         let published = driver.channels.subscribers.values.sorted { $0.peer < $1.peer }
@@ -187,7 +187,7 @@ struct StatusHandler {
     }
 }
 
-extension PortVerdicts.Verdict {
+extension PortAccessDecisions.AccessDecision {
     var name: String {
         switch self {
         case .deny: "deny"

@@ -40,7 +40,7 @@ final class DiscoverySocket: SocketHandler {
     }
 
     /// Returns a new unbound UDP socket in the host's network namespace, or -1.
-    static func makeHostSocket() -> Int32 {
+    static func makeUDPSocketInHostNamespace() -> Int32 {
         Socket.make(AF_INET, .datagrams, isBlocking: false) ?? -1
     }
 

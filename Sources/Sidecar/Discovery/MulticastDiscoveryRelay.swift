@@ -35,7 +35,7 @@ final class MulticastDiscoveryRelay {
         var group: MulticastDiscoveryGroup
     }
 
-    private unowned let driver: Driver
+    private unowned let driver: SidecarDriver
     private let own: IPAddress
     private let raw: Int32
     private var watch: DiscoverySocket?
@@ -57,18 +57,18 @@ final class MulticastDiscoveryRelay {
     /// network devices, and the copies arrive within this window.
     private static let twinDuration = MonotonicTime.Duration.milliseconds(10)
 
-    init(_ driver: Driver, own: IPAddress) throws(SystemError) {
+    init(_ driver: SidecarDriver, own: IPAddress) throws(SystemError) {
         self.driver = driver
         self.own = own
-        raw = try driver.sockets.takeSocket(SocketKind(location: .workload, use: .errors))
+        raw = try driver.sockets.takePooledSocket(SocketKind(location: .workload, use: .errors))
         Socket.set(.ip(IP_HDRINCL), on: raw)
         watch = try DiscoverySocket(
-            try driver.sockets.takeSocket(SocketKind(location: .workload, use: .packets)),
+            try driver.sockets.takePooledSocket(SocketKind(location: .workload, use: .packets)),
             events: driver.socketEvents,
             prepare: { mesh_watch_multicast($0, own.v4 ?? 0) == 0 },
             received: { [unowned self] packet, _ in DiscoveryDatagram(packet: packet).map(relayFromWorkload) }
         )
-        refreshMemberships()
+        refreshMulticastMemberships()
     }
 
     private var now: MonotonicTime { MonotonicTime.current() }
@@ -84,10 +84,12 @@ final class MulticastDiscoveryRelay {
         }
         last = (datagram, now)
         let isSearch = group.expectsUnicastReply(datagram.data, fromPort: datagram.source.port)
-        guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.tryTakeToken(at: now) else {
+        guard isSearch || !isWithinEchoWindow(arrivals[datagram.data.hashValue]),
+            outward.tryTakeToken(at: now)
+        else {
             return
         }
-        let search = isSearch ? searchSocket(of: datagram.source) : nil
+        let search = isSearch ? hostSocket(forSearchFrom: datagram.source) : nil
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
             let data = group.replacingAddress(
@@ -102,10 +104,10 @@ final class MulticastDiscoveryRelay {
     }
 
     /// Returns the host socket that relays searches from the workload's endpoint `asker`, creating it if necessary.
-    private func searchSocket(of asker: Endpoint) -> DiscoverySocket? {
+    private func hostSocket(forSearchFrom asker: Endpoint) -> DiscoverySocket? {
         findOrCreateSocket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
-                DiscoverySocket.makeHostSocket(), events: driver.socketEvents,
+                DiscoverySocket.makeUDPSocketInHostNamespace(), events: driver.socketEvents,
                 prepare: { Socket.bind($0, to: Endpoint(IPAddress(v4: 0), 0)) == 0 },
                 received: { [unowned self] data, sender in
                     guard let sender,
@@ -125,11 +127,11 @@ final class MulticastDiscoveryRelay {
         guard var sender, addresses.contains(sender.address), driver.core.isEgressAllowed else { return }
         let isEcho =
             sender.address == addresses.address
-            && isRecent(echoes[MulticastDiscoveryRelay.messageHash(data, sender.port)])
+            && isWithinEchoWindow(echoes[MulticastDiscoveryRelay.messageHash(data, sender.port)])
         guard !isEcho, inward.tryTakeToken(at: now) else { return }
         let data = group.queryRequestingMulticastAnswers(data)
         if group.expectsUnicastReply(data, fromPort: sender.port) {
-            guard let socket = proxySocket(for: sender, as: membership),
+            guard let socket = workloadSideSocket(forLANPeer: sender, membership: membership),
                 let local = Socket.localEndpoint(of: socket.descriptor)
             else { return }
             sender = local
@@ -147,13 +149,17 @@ final class MulticastDiscoveryRelay {
     }
 
     /// Returns the proxy socket in the workload's namespace that receives the workload's replies for the LAN peer `asker`.
-    private func proxySocket(for asker: Endpoint, as membership: GroupMembership) -> DiscoverySocket? {
+    private func workloadSideSocket(forLANPeer asker: Endpoint, membership: GroupMembership)
+        -> DiscoverySocket?
+    {
         findOrCreateSocket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
-                try driver.sockets.takeSocket(SocketKind(location: .workload, use: .datagrams)),
+                try driver.sockets.takePooledSocket(SocketKind(location: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
-                    Socket.bind($0, to: Endpoint(driver.ports.substitutes.address(for: asker.address), 0))
+                    Socket.bind(
+                        $0,
+                        to: Endpoint(driver.ports.substitutes.assignSubstituteAddress(for: asker.address), 0))
                         == 0
                 },
                 received: { [unowned self] data, _ in
@@ -192,7 +198,7 @@ final class MulticastDiscoveryRelay {
     }
 
     /// Updates the multicast memberships to match the host's networks, and drops expired entries. Runs every five seconds.
-    private func refreshMemberships() {
+    private func refreshMulticastMemberships() {
         let wanted = MulticastDiscoveryRelay.privateMulticastNetworks().flatMap { network in
             MulticastDiscoveryGroup.allCases.map { GroupMembership(network: network, group: $0) }
         }
@@ -209,8 +215,10 @@ final class MulticastDiscoveryRelay {
         for (asker, socket) in searches where now - socket.lastUse >= MulticastDiscoveryRelay.searchLife {
             searches.removeValue(forKey: asker)?.close()
         }
-        (echoes, arrivals) = (echoes.filter { isRecent($0.value) }, arrivals.filter { isRecent($0.value) })
-        driver.socketEvents.schedule(.seconds(5)) { [weak self] in self?.refreshMemberships() }
+        (echoes, arrivals) = (
+            echoes.filter { isWithinEchoWindow($0.value) }, arrivals.filter { isWithinEchoWindow($0.value) }
+        )
+        driver.socketEvents.schedule(.seconds(5)) { [weak self] in self?.refreshMulticastMemberships() }
     }
 
     /// Joins a multicast group on one network. The socket is bound to the group's address, so unicast still reaches the host's
@@ -218,7 +226,7 @@ final class MulticastDiscoveryRelay {
     private func joinMulticastGroup(_ membership: GroupMembership) throws(SystemError) -> DiscoverySocket {
         let group = membership.group.endpoint
         return try DiscoverySocket(
-            DiscoverySocket.makeHostSocket(), events: driver.socketEvents,
+            DiscoverySocket.makeUDPSocketInHostNamespace(), events: driver.socketEvents,
             prepare: {
                 Socket.set(.reuseAddress, on: $0)
                 return Socket.bind($0, to: group) == 0
@@ -247,7 +255,7 @@ final class MulticastDiscoveryRelay {
         data.hashValue ^ Int(port ?? 0)
     }
 
-    private func isRecent(_ time: MonotonicTime?) -> Bool {
+    private func isWithinEchoWindow(_ time: MonotonicTime?) -> Bool {
         time.map { now - $0 < MulticastDiscoveryRelay.echoDuration } ?? false
     }
 

@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   Two canaries (`CanaryPair`) connect over loopback TCP. Each has its own core, permits and decision epoch, so withdrawing a
+//   Two canaries (`DrillWorkloadPair`) connect over loopback TCP. Each has its own core, permits and decision epoch, so withdrawing a
 //   canary's permission reevaluates only canary flows. They share the code, the event loop and the kernel with real flows, and
 //   those are what the drill measures. Both ends of each flow write 256 bytes every millisecond.
 
@@ -16,18 +16,18 @@ import Transport
 import Workloads
 
 final class CutLatencyDrill {
-    typealias Outcome = Result<FlowCutDrill, DrillFailure>
+    typealias Outcome = Result<PermissionWithdrawalDrill, DrillFailure>
 
     struct DrillFailure: Error, CustomStringConvertible {
         let description: String
     }
 
     private let loop: any EventLoop
-    private let pair: CanaryPair
+    private let pair: DrillWorkloadPair
     private let caller: SyntheticSidecar
     private let callee: SyntheticSidecar
     private var listener: PeerListener?
-    private var drill: FlowCutDrill
+    private var drill: PermissionWithdrawalDrill
     private var finished: ((Outcome) -> Void)?
 
     /// Sets up a drill. `finished` is called once with the outcome, on the event loop.
@@ -37,8 +37,8 @@ final class CutLatencyDrill {
         loop = events.eventLoop
         self.finished = finished
         let now = Now.current()
-        pair = try CanaryPair(seed: .random(count: CanaryPair.seedByteCount), at: now.wall)
-        drill = FlowCutDrill(samples: samples, at: now.monotonic)
+        pair = try DrillWorkloadPair(seed: .random(count: DrillWorkloadPair.seedByteCount), at: now.wall)
+        drill = PermissionWithdrawalDrill(samples: samples, at: now.monotonic)
         caller = SyntheticSidecar(pair.caller, .caller, on: events, at: now)
         callee = SyntheticSidecar(pair.callee, .callee, on: events, at: now)
         var listening = WorkloadConfiguration(workload: pair.callee.configuration.workload)
@@ -47,7 +47,7 @@ final class CutLatencyDrill {
             guard let self else { return Socket.abort(socket) }
             callee.accept(socket)
         }
-        try listener?.acceptPeers(callee.firstFlightKeys)
+        try listener?.startAcceptingPeers(handshakeKeys: callee.firstFlightKeys)
     }
 
     func start() {
@@ -57,58 +57,64 @@ final class CutLatencyDrill {
         callee.handleInput(.listening(listener?.endpoints ?? []))
         // Open one flow, so that the caller canary (a synthetic sidecar) looks up its callee. Then answer that lookup with the
         // callee's announcement.
-        caller.openFlow(CanaryPair.port)
-        deliverAnnouncements()
-        tick()
+        caller.openFlow(DrillWorkloadPair.port)
+        deliverCalleeAnnouncements()
+        runStepAndScheduleNext()
     }
 
-    private func deliverAnnouncements() {
+    private func deliverCalleeAnnouncements() {
         for record in callee.announced.records {
             caller.handleInput(.announcement(record, certificates: callee.announced.certificates))
         }
     }
 
     private func handleCanaryEvent(
-        _ event: SyntheticSidecar.Event, _ stream: StreamID, at side: FlowCutDrill.Side
+        _ event: SyntheticSidecar.Event, _ stream: StreamID, at side: PermissionWithdrawalDrill.Side
     ) {
         let now = MonotonicTime.current()
         switch event {
         case .opened: if side == .caller { drill.recordFlowOpened(UInt64(stream.number)) }
         case .moved(let count): drill.recordTransfer(count, flow: UInt64(stream.number), at: side, now)
-        case .cut: drill.recordCut(UInt64(stream.number), at: side, now)
+        case .cut: drill.recordFlowCut(UInt64(stream.number), on: side, at: now)
         }
     }
 
     // MARK: Steps
 
-    private func tick() {
+    private func runStepAndScheduleNext() {
         caller.tick()
         callee.tick()
-        switch drill.nextStep(isPermitted: caller.isPermitted(CanaryPair.port), at: MonotonicTime.current()) {
+        switch drill.nextStep(
+            isPermitted: caller.isPermitted(DrillWorkloadPair.port), at: MonotonicTime.current())
+        {
         case .wait: break
-        case .open(let count): for _ in 0..<count { caller.openFlow(CanaryPair.port) }
-        case .withdraw(let side): withdrawPermission(side)
+        case .open(let count): for _ in 0..<count { caller.openFlow(DrillWorkloadPair.port) }
+        case .withdraw(let side): withdrawCanaryPermission(on: side)
         case .restore(let side):
-            sidecar(side).handleInput(.configuration(canaryConfiguration(side).configuration))
-        case .finish: return finish(.success(drill))
-        case .fail(let why): return finish(.failure(DrillFailure(description: why)))
+            canarySidecar(for: side).handleInput(.configuration(canaryConfiguration(side).configuration))
+        case .finish: return closeCanariesAndReport(.success(drill))
+        case .fail(let why): return closeCanariesAndReport(.failure(DrillFailure(description: why)))
         }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(1)) { bound.value.tick() }
+        loop.scheduleTask(in: .milliseconds(1)) { bound.value.runStepAndScheduleNext() }
     }
 
-    private func withdrawPermission(_ side: FlowCutDrill.Side) {
-        drill.recordPermissionWithdrawal(at: MonotonicTime.current())
-        sidecar(side).handleInput(.configuration(canaryConfiguration(side).withdrawn))
+    private func withdrawCanaryPermission(on side: PermissionWithdrawalDrill.Side) {
+        drill.recordPermissionWithdrawalTime(at: MonotonicTime.current())
+        canarySidecar(for: side).handleInput(.configuration(canaryConfiguration(side).withdrawn))
     }
 
-    private func sidecar(_ side: FlowCutDrill.Side) -> SyntheticSidecar { side == .caller ? caller : callee }
+    private func canarySidecar(for side: PermissionWithdrawalDrill.Side) -> SyntheticSidecar {
+        side == .caller ? caller : callee
+    }
 
-    private func canaryConfiguration(_ side: FlowCutDrill.Side) -> CanaryPair.Canary {
+    private func canaryConfiguration(_ side: PermissionWithdrawalDrill.Side)
+        -> DrillWorkloadPair.DrillWorkload
+    {
         side == .caller ? pair.caller : pair.callee
     }
 
-    private func finish(_ outcome: Outcome) {
+    private func closeCanariesAndReport(_ outcome: Outcome) {
         caller.close()
         callee.close()
         listener?.close()

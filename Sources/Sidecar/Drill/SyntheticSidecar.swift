@@ -10,15 +10,15 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Runs a canary's `SidecarCore` as `Driver` runs a real sidecar's core. Handles the core's inputs, peer connections and flows,
+/// Runs a canary's `SidecarCore` as `SidecarDriver` runs a real sidecar's core. Handles the core's inputs, peer connections and flows,
 /// but has no workload sockets.
 final class SyntheticSidecar: PeerLinkDelegate {
-    let side: FlowCutDrill.Side
+    let side: PermissionWithdrawalDrill.Side
     private let events: SocketEventDispatcher
     private(set) var core: SidecarCore
     private let credentials: CredentialSource
     private var links: [LinkID: PeerLink] = [:]
-    private var ends: [FlowHandle: SyntheticStreamEnd] = [:]
+    private var ends: [FlowHandle: CanaryStreamHandler] = [:]
     /// The peer connection and stream of each inbound flow that is waiting for `SidecarCore` to decide on its delivery.
     private var opening: [FlowHandle: (link: LinkID, stream: StreamID)] = [:]
     private var inputs: [SidecarCore.Input] = []
@@ -38,7 +38,8 @@ final class SyntheticSidecar: PeerLinkDelegate {
     }
 
     init(
-        _ canary: CanaryPair.Canary, _ side: FlowCutDrill.Side, on events: SocketEventDispatcher, at now: Now
+        _ canary: DrillWorkloadPair.DrillWorkload, _ side: PermissionWithdrawalDrill.Side,
+        on events: SocketEventDispatcher, at now: Now
     ) {
         self.side = side
         self.events = events
@@ -87,7 +88,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
         core.status.calls.first?.verdicts.contains { $0.port == port && $0.verdict == .allow } == true
     }
 
-    var firstFlightKeys: HandshakeTagKeys { credentials.firstFlightKeys }
+    var firstFlightKeys: HandshakeTagKeySet { credentials.firstFlightKeys }
 
     func accept(_ socket: Int32) {
         acceptedCount += 1
@@ -147,7 +148,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
 
     private func openStream(_ flow: FlowHandle, _ id: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit) {
         guard let link = links[id] else { return handleInput(.flowEnded(flow, .sessionLost)) }
-        let end = SyntheticStreamEnd(link: link, permit: permit)
+        let end = CanaryStreamHandler(link: link, permit: permit)
         guard let stream = link.openStream(open, permit: permit, handler: end) else {
             return handleInput(.flowEnded(flow, .limit))
         }
@@ -159,13 +160,13 @@ final class SyntheticSidecar: PeerLinkDelegate {
         guard let (id, stream) = opening.removeValue(forKey: flow), let link = links[id] else {
             return handleInput(.deliveryFailed(flow, .limit))
         }
-        let end = SyntheticStreamEnd(link: link, permit: permit)
+        let end = CanaryStreamHandler(link: link, permit: permit)
         registerStreamEnd(end, flow, stream)
         handleInput(.delivered(flow))
         link.attachStream(stream, permit: permit, handler: end)
     }
 
-    private func registerStreamEnd(_ end: SyntheticStreamEnd, _ flow: FlowHandle, _ stream: StreamID) {
+    private func registerStreamEnd(_ end: CanaryStreamHandler, _ flow: FlowHandle, _ stream: StreamID) {
         end.stream = stream
         end.onMove = { [unowned self] in onEvent(.moved($0), stream) }
         ends[flow] = end
@@ -202,7 +203,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
 }
 
 /// Simulates the workload at one end of a canary flow: writes a small chunk on request, and consumes all input.
-final class SyntheticStreamEnd: LocalStreamHandler {
+final class CanaryStreamHandler: LocalStreamHandler {
     private let link: PeerLink
     private let permit: FlowPermit
     var stream: StreamID?
@@ -220,8 +221,8 @@ final class SyntheticStreamEnd: LocalStreamHandler {
     func writeTestData() {
         guard let stream, !isBlocked else { return }
         let before = permit.bytesSent
-        isBlocked = !link.write(SyntheticStreamEnd.chunk, on: stream)
-        if permit.bytesSent > before { onMove(SyntheticStreamEnd.chunk.readableBytes) }
+        isBlocked = !link.write(CanaryStreamHandler.chunk, on: stream)
+        if permit.bytesSent > before { onMove(CanaryStreamHandler.chunk.readableBytes) }
     }
 
     func receive(_ bytes: ByteBuffer) {

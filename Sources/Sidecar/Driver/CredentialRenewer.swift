@@ -10,7 +10,7 @@ import Workloads
 
 /// Requests the sidecar's certificate from the issuer at startup, and renews it while the workload runs.
 final class CredentialRenewer {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private(set) var credentials: CredentialSource?
     private var isRequestInFlight = false
     private lazy var issuer = IssuerClient(path: driver.paths.issuerSocket, eventLoop: driver.loop)
@@ -18,7 +18,7 @@ final class CredentialRenewer {
     /// namespaces the sidecar can neither detect open ports nor deliver a flow.
     private var pendingCredential: Credential?
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Whether a runner started this instance. A runner sets the instance number in the environment.
     var isManaged: Bool { getenv(MeshPaths.instanceNumberName) != nil }
@@ -32,7 +32,7 @@ final class CredentialRenewer {
     /// because a recovering issuer would respond to every queued request.
     ///
     /// - Parameter joins: whether to run alongside other instances with the same name, even if their configuration differs.
-    func requestCredential(allowsSharedName joins: Bool = false) {
+    func requestCredential(allowsConfigMismatch joins: Bool = false) {
         guard !isRequestInFlight else { return }
         isRequestInFlight = true
         if driver.stage == .ready, !driver.node.isConnected { driver.launcher.send(.needsNode) }
@@ -40,7 +40,9 @@ final class CredentialRenewer {
         let signingKey = SigningKeyPair(seed: .random())
         let timeout = driver.stage == .starting ? Limits.firstCertificateTimeout : Limits.certificateTimeout
         issuer.request(
-            makeRequest(staticKey, signingKey, joins: joins || driver.launch.joins), signedBy: signingKey,
+            makeCertificateRequest(
+                staticKey: staticKey, signingKey: signingKey,
+                allowsConfigMismatch: joins || driver.launch.joins), signedBy: signingKey,
             timeout: .nanoseconds(Int64(timeout.nanoseconds))
         ) { [unowned self] result in
             isRequestInFlight = false
@@ -54,14 +56,14 @@ final class CredentialRenewer {
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
                 // Retry with the option to run alongside other instances, so that an instance that already had a certificate
                 // keeps its name even if other instances have started since.
-                requestCredential(allowsSharedName: true)
-            case .failure(let failure): handleFailure("\(failure)")
+                requestCredential(allowsConfigMismatch: true)
+            case .failure(let failure): handleRenewalFailure(reason: "\(failure)")
             }
         }
     }
 
-    private func makeRequest(
-        _ staticKey: X25519KeyPair, _ signingKey: SigningKeyPair, joins: Bool
+    private func makeCertificateRequest(
+        staticKey: X25519KeyPair, signingKey: SigningKeyPair, allowsConfigMismatch joins: Bool
     ) -> IssuerRequest {
         let configuration = driver.core.configuration
         var request = IssuerRequest(
@@ -82,8 +84,8 @@ final class CredentialRenewer {
     /// stays in use.
     private func installCredential(_ credential: Credential) {
         if let problem = validationError(of: credential) {
-            return handleFailure(
-                "cannot use the certificate from this host's issuer: \(problem); see mesh trust show")
+            return handleRenewalFailure(
+                reason: "cannot use the certificate from this host's issuer: \(problem); see mesh trust show")
         }
         guard driver.network != nil || driver.isGateway else {
             pendingCredential = credential
@@ -98,10 +100,10 @@ final class CredentialRenewer {
         }
         startAcceptingPeers()
         driver.recorder.writer.updateCredential(credential)
-        if driver.core.configuration.records == .required { driver.recorder.writer.openEagerly() }
-        driver.submit(.credential(credential))
+        if driver.core.configuration.records == .required { driver.recorder.writer.openRecordFileNow() }
+        driver.submitToCore(.credential(credential))
         driver.dns.flushPendingQueries()
-        driver.becomeReadyIfPossible()
+        driver.reportReadyIfStartupComplete()
     }
 
     private func startAcceptingPeers() {
@@ -111,10 +113,10 @@ final class CredentialRenewer {
         }
     }
 
-    private func handleFailure(_ why: String) {
+    private func handleRenewalFailure(reason why: String) {
         if driver.stage == .starting { return driver.logErrorAndFailStartup(why) }
         driver.counters.renewalFailures += 1
-        driver.submit(.renewalFailed(why))
+        driver.submitToCore(.renewalFailed(why))
     }
 
     /// Returns why peers would reject the certificate, or nil if it is acceptable. Checking here reports the error once, instead
@@ -139,12 +141,14 @@ final class CredentialRenewer {
         if let credential = pendingCredential.take() { installCredential(credential) }
     }
 
-    func reportDraining(then done: @escaping () -> Void) {
+    func reportDrainingToIssuer(then done: @escaping () -> Void) {
         let key = SigningKeyPair(seed: .random())
         // The purpose of this certificate request is only to tell the issuer that the instance is draining. The response is
         // ignored, and the current certificate stays in use.
         issuer.request(
-            makeRequest(X25519KeyPair(secret: .random()), key, joins: true), signedBy: key,
+            makeCertificateRequest(
+                staticKey: X25519KeyPair(secret: .random()), signingKey: key, allowsConfigMismatch: true),
+            signedBy: key,
             timeout: .seconds(1)
         ) { _ in done() }
     }

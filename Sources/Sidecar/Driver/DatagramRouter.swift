@@ -11,7 +11,7 @@ import Workloads
 
 /// Owns the UDP listeners, and creates and expires UDP associations in both directions.
 final class DatagramRouter: UDPAssociationOwner {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private var listeners: [Endpoint: DatagramListener] = [:]
     private lazy var callerPorts = UDPSourcePortTable { [unowned self] in listeners[$0] != nil }
     /// The flows that are UDP associations.
@@ -22,7 +22,7 @@ final class DatagramRouter: UDPAssociationOwner {
     private var errorSockets: [SocketKind: Int32] = [:]
     private var stackListeners: [Endpoint: DatagramListener] = [:]
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     private func makeUserSpaceListener(at endpoint: Endpoint) -> DatagramListener {
         DatagramListener(
@@ -41,18 +41,19 @@ final class DatagramRouter: UDPAssociationOwner {
             return association.forwardReply(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
         if let listener { return listener.handleDatagram(ByteBuffer(bytes: datagram), from: source) }
-        holdUntilListenerExists(ByteBuffer(bytes: datagram), from: source, to: destination)
+        holdDatagramForUnservedEndpoint(ByteBuffer(bytes: datagram), from: source, to: destination)
     }
 
-    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
+    func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
+    {
         let dial = RefusedConnection(source: source, destination: destination, .udp)
         // Copy the datagram, so that the much larger read buffer can be released.
         let datagram = ByteBuffer(bytes: bytes.readableBytesView)
-        driver.dials.holdConnectAttempt(dial) { [unowned self] in
+        driver.dials.delayConnectWhileQueryingCallee(dial) { [unowned self] in
             if let listener = stackListeners[destination] ?? listeners[destination], listener.isServed {
                 return listener.handleDatagram(datagram, from: source)
             }
-            driver.submit(.dialRefused(dial))
+            driver.submitToCore(.dialRefused(dial))
             sendPortUnreachable(source: source, destination: destination)
         }
     }
@@ -67,11 +68,11 @@ final class DatagramRouter: UDPAssociationOwner {
         stackListeners.removeValue(forKey: endpoint)?.close()
     }
 
-    func withdrawListener(at endpoint: Endpoint) { listeners[endpoint]?.closeAfterOpenAssociations() }
+    func closeListenerWhenUnused(at endpoint: Endpoint) { listeners[endpoint]?.closeWhenAssociationsEnd() }
 
     // MARK: Outbound
 
-    func listen(_ endpoint: Endpoint) throws(SystemError) {
+    func openListener(at endpoint: Endpoint) throws(SystemError) {
         if let known = listeners[endpoint] {
             known.isServed = true
             return
@@ -82,7 +83,7 @@ final class DatagramRouter: UDPAssociationOwner {
         listeners[endpoint] = listener
     }
 
-    func replyListener(at endpoint: Endpoint) -> DatagramListener? {
+    func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener? {
         if let known = stackListeners[endpoint] ?? listeners[endpoint] { return known }
         if driver.network?.datapath == .slirp {
             let listener = makeUserSpaceListener(at: endpoint)
@@ -91,7 +92,7 @@ final class DatagramRouter: UDPAssociationOwner {
             return listener
         }
         do {
-            try listen(endpoint)
+            try openListener(at: endpoint)
         } catch {
             driver.logger.warning(
                 "dropped a UDP reply from \(endpoint): cannot open a socket to deliver it: \(error)")
@@ -107,7 +108,7 @@ final class DatagramRouter: UDPAssociationOwner {
         listener.close()
     }
 
-    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+    func addAssociationIfWithinLimits<Made: WorkloadFlowHandler>(_ make: (FlowHandle) -> Made) -> Made? {
         guard driver.stage != .stopping, driver.router.flows.count < driver.router.flowsMaximum,
             makeRoomForAssociation()
         else {
@@ -123,7 +124,8 @@ final class DatagramRouter: UDPAssociationOwner {
 
     func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
     {
-        driver.submit(.workloadDialled(association.handle, source: source, destination: destination, .udp))
+        driver.submitToCore(
+            .workloadDialled(association.handle, source: source, destination: destination, .udp))
     }
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {
@@ -143,7 +145,7 @@ final class DatagramRouter: UDPAssociationOwner {
     private func icmpSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
         let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
         if let socket = errorSockets[kind] { return socket }
-        let socket = try driver.sockets.takeSocket(kind)
+        let socket = try driver.sockets.takePooledSocket(kind)
         errorSockets[kind] = socket
         return socket
     }
@@ -151,27 +153,30 @@ final class DatagramRouter: UDPAssociationOwner {
     // MARK: Inbound
 
     func openInboundAssociation(
-        _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadRoutes,
+        _ id: FlowHandle, _ linkID: LinkID, _ stream: StreamID, _ routes: WorkloadDialRoutes,
         _ permit: FlowPermit
     ) {
         guard let link = driver.sessions.links[linkID], makeRoomForAssociation() else {
-            return driver.submit(.deliveryFailed(id, .limit))
+            return driver.submitToCore(.deliveryFailed(id, .limit))
         }
         let association = InboundUDPAssociation(
             id, routes: routes, events: driver.socketEvents, sockets: driver.sockets,
             callerPorts: callerPorts, owner: self)
         do {
-            guard try deliverThroughTAP(association, routes) || association.openNextRoute() else {
-                return driver.submit(.deliveryFailed(id, .unreachable))
+            guard
+                try routeThroughTAPIfNeeded(association, routes: routes)
+                    || association.openSocketForNextRoute()
+            else {
+                return driver.submitToCore(.deliveryFailed(id, .unreachable))
             }
         } catch {
             driver.logger.warning("\(error)")
-            return driver.submit(.deliveryFailed(id, .unreachable))
+            return driver.submitToCore(.deliveryFailed(id, .unreachable))
         }
         driver.router.insert(association, as: id)
         associations.insert(id)
         scheduleIdleSweep()
-        driver.submit(.delivered(id))
+        driver.submitToCore(.delivered(id))
         association.attachToStream(link, stream)
         link.attachStream(stream, permit: permit, handler: association)
     }
@@ -180,17 +185,19 @@ final class DatagramRouter: UDPAssociationOwner {
     ///
     /// With the `slirp` datapath, a socket in the workload's namespace can't send from an address that the program also connects
     /// to, or from a port that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
-    private func deliverThroughTAP(_ association: InboundUDPAssociation, _ routes: WorkloadRoutes) -> Bool {
+    private func routeThroughTAPIfNeeded(_ association: InboundUDPAssociation, routes: WorkloadDialRoutes)
+        -> Bool
+    {
         guard driver.network?.datapath == .slirp, let stack = driver.tap.stack, let caller = routes.caller,
             let destination = routes.first.first?.destination,
             driver.core.isCalleeAddress(caller.address)
-                || driver.program.acceptsDatagram(
+                || driver.program.hasSocketForDatagram(
                     from: caller, to: Endpoint(destination.address, caller.port)),
             !callerPorts.hasAssociation(from: caller, to: destination),
-            driver.program.acceptsDatagram(from: caller, to: destination)
+            driver.program.hasSocketForDatagram(from: caller, to: destination)
         else { return false }
         association.openViaTAP(from: caller, to: destination) { [weak stack] data, port in
-            stack?.startProcessNow()
+            stack?.startStackWithoutAwaitingFrame()
             stack?.send(data, from: caller, to: Endpoint(destination.address, port))
         }
         return true
@@ -198,10 +205,12 @@ final class DatagramRouter: UDPAssociationOwner {
 
     // MARK: Teardown
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
+    func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) {
+        driver.router.flowEnded(flow, reason)
+    }
 
-    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) {
-        driver.router.deliverRemainingData(socket, of: flow)
+    func deliverRemainingData(through socket: LingeringSocket, of flow: FlowHandle) {
+        driver.router.deliverRemainingData(through: socket, of: flow)
     }
 
     func removeAssociation(_ id: FlowHandle) { associations.remove(id) }

@@ -20,7 +20,7 @@ private struct PendingInboundFlow {
     var lendsSocket: Bool
 }
 
-private struct PendingFlowOffer {
+private struct UnacceptedOutboundFlow {
     var link: PeerLink
     var stream: StreamID
     var permit: FlowPermit
@@ -28,11 +28,11 @@ private struct PendingFlowOffer {
 }
 
 /// Owns the workload's open flows in both directions, and attaches them to the sessions' streams.
-final class FlowRouter: FlowOwner {
-    private let driver: Driver
+final class FlowRouter: FlowHandlerOwner {
+    private let driver: SidecarDriver
     /// The flows that are connected to the user-space network stack.
-    private var stackFlows: [StackConnectionID: FlowSocket] = [:]
-    private(set) var flows: [FlowHandle: any WorkloadFlow] = [:]
+    private var stackFlows: [UserSpaceStackConnectionID: FlowSocket] = [:]
+    private(set) var flows: [FlowHandle: any WorkloadFlowHandler] = [:]
     /// The number of inbound flows that use a socket passed by the calling workload's sidecar.
     private var borrowedCount = 0
     /// The flows from the HTTP process to callee instances, which serve load-balanced connections. These flows use no file descriptor.
@@ -43,12 +43,12 @@ final class FlowRouter: FlowOwner {
     private(set) var isBorrowing = true
     private var deliveries: [FlowHandle: PendingInboundFlow] = [:]
     /// The flows that were offered to an instance of their callee and haven't been accepted yet.
-    private var offers: [FlowHandle: PendingFlowOffer] = [:]
+    private var offers: [FlowHandle: UnacceptedOutboundFlow] = [:]
     private var lastFlow: UInt64 = 0
     private var portsSeenUp: Set<ServicePort> = []
     private var isTrimScheduled = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// The flow limit. Each flow needs a descriptor, and some are reserved for pooled sockets, links and
     /// files.
@@ -75,7 +75,7 @@ final class FlowRouter: FlowOwner {
         return FlowHandle(number: lastFlow)
     }
 
-    func handleUserSpaceConnectionClose(_ id: StackConnectionID, isClean: Bool) {
+    func handleUserSpaceConnectionClose(_ id: UserSpaceStackConnectionID, isClean: Bool) {
         stackFlows[id]?.handleUserSpaceStackClose(isClean: isClean)
     }
 
@@ -83,21 +83,23 @@ final class FlowRouter: FlowOwner {
         for flow in stackFlows.values { flow.handleUserSpaceStackClose(isClean: false) }
     }
 
-    func insert(_ flow: any WorkloadFlow, as id: FlowHandle) { flows[id] = flow }
+    func insert(_ flow: any WorkloadFlowHandler, as id: FlowHandle) { flows[id] = flow }
 
-    func insertUpstreamFlow(_ flow: HTTPProcessFlow) {
+    func insertLoadBalancedFlow(_ flow: HTTPProcessBackedFlow) {
         flows[flow.handle] = flow
         upstreams.insert(flow.handle)
     }
 
-    func failPendingInboundFlows() {
-        for id in deliveries.keys.sorted() { driver.submit(.deliveryFailed(id, .workloadRefused)) }
+    func reportPendingInboundFlowsAsRefused() {
+        for id in deliveries.keys.sorted() { driver.submitToCore(.deliveryFailed(id, .workloadRefused)) }
     }
 
     // MARK: Outbound
 
     /// Takes ownership of a connection from the workload to a peer's virtual IP.
-    func acceptOutbound(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
+    func acceptOutboundConnection(
+        _ socket: Int32, local: Endpoint, remote: Endpoint, stack: UserSpaceStackConnection? = nil
+    ) {
         if stack == nil { Socket.setResetOnClose(socket) }
         guard driver.stage != .stopping, socketCount + closingCount < flowsMaximum else {
             driver.counters.refusedConnections += 1
@@ -109,7 +111,7 @@ final class FlowRouter: FlowOwner {
         flow.stack = stack
         if let stack { stackFlows[stack.id] = flow }
         flows[flow.handle] = flow
-        driver.submit(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
+        driver.submitToCore(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
         flow.startWatching()
     }
 
@@ -124,23 +126,24 @@ final class FlowRouter: FlowOwner {
             let stream = link.openStream(open, permit: permit, handler: flow)
         else {
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
-            cut(id, reason)
-            return driver.submit(.flowEnded(id, reason))
+            tearDownFlow(id, reason: reason)
+            return driver.submitToCore(.flowEnded(id, reason))
         }
-        driver.submit(.streamOpened(id, stream))
-        attachToStream(flow, link, stream, permit, lendsSocket: open.lendsSocket)
+        driver.submitToCore(.streamOpened(id, stream))
+        attachOutboundFlow(
+            flow, to: link, stream: stream, permit: permit, passesSocketToPeer: open.lendsSocket)
     }
 
     /// Returns whether the flow's socket can be passed to the callee's sidecar, which must run on the same host as the same user.
-    private func canPassSocket(_ flow: any WorkloadFlow, over link: PeerLink?) -> Bool {
+    private func canPassSocket(_ flow: any WorkloadFlowHandler, over link: PeerLink?) -> Bool {
         link?.canPassSockets == true && (flow as? FlowSocket)?.canBeLent == true
     }
 
-    private func attachToStream(
-        _ flow: any WorkloadFlow, _ link: PeerLink, _ stream: StreamID, _ permit: FlowPermit,
-        lendsSocket: Bool
+    private func attachOutboundFlow(
+        _ flow: any WorkloadFlowHandler, to link: PeerLink, stream: StreamID, permit: FlowPermit,
+        passesSocketToPeer lendsSocket: Bool
     ) {
-        if let http = driver.http, let upstream = flow as? HTTPProcessFlow {
+        if let http = driver.http, let upstream = flow as? HTTPProcessBackedFlow {
             http.send(.opened(upstream.processStream.number, link.id))
         }
         guard lendsSocket, let own = flow as? FlowSocket else { return flow.attachToStream(link, stream) }
@@ -155,11 +158,11 @@ final class FlowRouter: FlowOwner {
     // MARK: Inbound
 
     func connectInboundFlow(
-        _ id: FlowHandle, to port: ServicePort, via routes: WorkloadRoutes, _ permit: FlowPermit
+        _ id: FlowHandle, to port: ServicePort, via routes: WorkloadDialRoutes, _ permit: FlowPermit
     ) {
         guard let opening = driver.opening, opening.flow == id, !opening.lendsSocket || canAcceptPassedSocket
         else {
-            return driver.submit(.deliveryFailed(id, .limit))
+            return driver.submitToCore(.deliveryFailed(id, .limit))
         }
         if port.isChannelPort {
             return driver.channels.acceptPublisher(id, on: opening.link, opening.stream, permit)
@@ -175,10 +178,10 @@ final class FlowRouter: FlowOwner {
             switch outcome {
             case .connected(let socket):
                 portsSeenUp.insert(port)
-                attachAcceptedSocket(socket, id, inspectedBy: isHTTP ? driver.http?.ports : nil)
+                attachInboundSocketToStream(socket, flow: id, inspectedBy: isHTTP ? driver.http?.ports : nil)
             case .failed(let reason):
                 deliveries[id] = nil
-                driver.submit(.deliveryFailed(id, reason))
+                driver.submitToCore(.deliveryFailed(id, reason))
             }
         }
         deliveries[id] = PendingInboundFlow(
@@ -190,7 +193,7 @@ final class FlowRouter: FlowOwner {
     /// Tells peers when this sidecar stops or resumes accepting sockets that they pass to it. The sidecar stops when three
     /// quarters of its file descriptor budget are in use, to leave room for flows that need only one descriptor, and resumes
     /// below half.
-    private func updateSocketPassing() {
+    private func updatePassedSocketAcceptance() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
         isBorrowing.toggle()
@@ -199,10 +202,10 @@ final class FlowRouter: FlowOwner {
 
     func workloadRoutes(
         to port: ServicePort, from source: Endpoint, fallbackSource localSource: Endpoint
-    ) -> WorkloadRoutes {
+    ) -> WorkloadDialRoutes {
         let place = driver.core.localDestination(of: port)
-        if driver.isBeside { return WorkloadRoutes(beside: place.port, from: localSource.address) }
-        return WorkloadRoutes(
+        if driver.isBeside { return WorkloadDialRoutes(beside: place.port, from: localSource.address) }
+        return WorkloadDialRoutes(
             to: place.port, own: place.address, from: source, or: localSource,
             isVeth: driver.network?.datapath == .veth
         ) { [unowned self] in driver.core.ipv6Equivalent(of: $0) }
@@ -210,105 +213,110 @@ final class FlowRouter: FlowOwner {
 
     /// Returns the routes by which an outside client that came through a gateway can be connected to the program. To the program,
     /// the client looks like a client of the workload's own published ports.
-    func workloadRoutes(to port: ServicePort, forOutsideClient client: Endpoint) -> WorkloadRoutes {
+    func workloadRoutes(to port: ServicePort, forOutsideClient client: Endpoint) -> WorkloadDialRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside {
-            return WorkloadRoutes(
-                beside: place.port, from: driver.ports.substitutes.address(for: client.address))
+            return WorkloadDialRoutes(
+                beside: place.port,
+                from: driver.ports.substitutes.assignSubstituteAddress(for: client.address))
         }
         let ways = OutsideClientRouteBuilder(
             isVeth: driver.network?.datapath == .veth && port.protocol == .tcp, own: place.address,
             ownV6: place.address.flatMap(driver.core.ipv6Equivalent), substitutes: driver.ports.substitutes)
-        var routes = WorkloadRoutes(
-            ways.workloadRoute(for: client, by: .client, to: place.port).map { [$0] } ?? [])
+        var routes = WorkloadDialRoutes(
+            ways.deliveryRoute(for: client, via: .client, toPort: place.port).map { [$0] } ?? [])
         routes.rest = {
-            PortProxyRoute.allCases.dropFirst().compactMap {
-                ways.workloadRoute(for: client, by: $0, to: place.port)
+            PortProxyAddressingMode.allCases.dropFirst().compactMap {
+                ways.deliveryRoute(for: client, via: $0, toPort: place.port)
             }
         }
         return routes
     }
 
     /// Attaches a connection that the workload has accepted to its stream.
-    private func attachAcceptedSocket(
-        _ socket: Int32, _ id: FlowHandle, inspectedBy ports: InspectedHTTPPorts?
+    private func attachInboundSocketToStream(
+        _ socket: Int32, flow id: FlowHandle, inspectedBy ports: HTTPInspectionRouter?
     ) {
         guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
         guard let link = driver.sessions.links[delivery.link] else { return Socket.abort(socket) }
-        if let ports { return attachThroughHTTP(socket, id, delivery, link, by: ports) }
-        if delivery.lendsSocket { return attachSplicedFlow(socket, id, delivery, link) }
+        if let ports { return attachThroughHTTPProcess(socket, id, delivery, link, by: ports) }
+        if delivery.lendsSocket {
+            return attachInboundSocketForSplicing(socket, flow: id, pending: delivery, link: link)
+        }
         let flow = FlowSocket(socket, handle: id, owner: self, events: driver.socketEvents, isOutbound: false)
-        attach(flow, delivery, link)
+        attachInboundFlow(flow, delivery, link)
         flow.startWatching()
     }
 
-    private func attach(_ flow: any WorkloadFlow, _ delivery: PendingInboundFlow, _ link: PeerLink) {
+    private func attachInboundFlow(
+        _ flow: any WorkloadFlowHandler, _ delivery: PendingInboundFlow, _ link: PeerLink
+    ) {
         flows[flow.handle] = flow
-        driver.submit(.delivered(flow.handle))
+        driver.submitToCore(.delivered(flow.handle))
         // Attach the flow first, because `link.attachStream` delivers the stream's buffered bytes before it returns.
         flow.attachToStream(link, delivery.stream)
         link.attachStream(delivery.stream, permit: delivery.permit, handler: flow)
     }
 
     /// Attaches an accepted connection to its stream through the HTTP process, for a flow to an HTTP port.
-    private func attachThroughHTTP(
+    private func attachThroughHTTPProcess(
         _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink,
-        by ports: InspectedHTTPPorts
+        by ports: HTTPInspectionRouter
     ) {
         if delivery.lendsSocket {
-            if let inspected = ports.makeInspectedSocket(programSocket: socket, for: id) {
-                return attachSplicedFlow(inspected, id, delivery, link)
+            if let inspected = ports.makeSocketThroughHTTPProcess(programSocket: socket, for: id) {
+                return attachInboundSocketForSplicing(inspected, flow: id, pending: delivery, link: link)
             }
-        } else if let flow = ports.makeInspectedFlow(programSocket: socket, for: id) {
-            return attach(flow, delivery, link)
+        } else if let flow = ports.makeFlowThroughHTTPProcess(programSocket: socket, for: id) {
+            return attachInboundFlow(flow, delivery, link)
         }
-        driver.submit(.deliveryFailed(id, .limit))
+        driver.submitToCore(.deliveryFailed(id, .limit))
     }
 
     /// Attaches a connection that the workload has accepted to the flow's stream. Used when the caller's sidecar has passed, or
     /// is about to pass, the caller's socket to this sidecar.
-    private func attachSplicedFlow(
-        _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink
+    private func attachInboundSocketForSplicing(
+        _ socket: Int32, flow id: FlowHandle, pending delivery: PendingInboundFlow, link: PeerLink
     ) {
         let flow = SplicedFlow(
             socket, handle: id, permit: delivery.permit, owner: self, events: driver.socketEvents)
         flows[id] = flow
         borrowedCount += 1
-        updateSocketPassing()
-        attach(flow, delivery, link)
+        updatePassedSocketAcceptance()
+        attachInboundFlow(flow, delivery, link)
     }
 
     // MARK: Teardown
 
-    func cut(_ id: FlowHandle, _ reason: CloseReason) {
+    func tearDownFlow(_ id: FlowHandle, reason: CloseReason) {
         offers[id] = nil
-        deliveries.removeValue(forKey: id)?.connector.cancel()
+        deliveries.removeValue(forKey: id)?.connector.cancelConnectionAttempt()
         if !reason.allowsDelivery { driver.http?.ports?.sockets.abort(.flow(id.number)) }
-        driver.http?.balanced.detach(id, reason)
-        remove(id)?.cut(reason)
+        driver.http?.balanced.detachFromHTTPProcess(id, reason: reason)
+        remove(id)?.cut(reason: reason)
         driver.channels.closeStream(id)
         driver.datagrams.removeAssociation(id)
         driver.ports.removeClient(id, reason)
         scheduleHeapTrim()
     }
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) {
+    func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) {
         guard remove(flow.handle) != nil else { return }
         offers[flow.handle] = nil
         if !reason.allowsDelivery { driver.http?.ports?.sockets.abort(.flow(flow.handle.number)) }
         driver.datagrams.removeAssociation(flow.handle)
         driver.ports.removeClient(flow.handle, reason)
-        if driver.http?.balanced.detach(flow.handle, reason) != true {
-            driver.submit(.flowEnded(flow.handle, reason))
+        if driver.http?.balanced.detachFromHTTPProcess(flow.handle, reason: reason) != true {
+            driver.submitToCore(.flowEnded(flow.handle, reason))
         }
         scheduleHeapTrim()
     }
 
-    func deliverRemainingData(_ socket: ClosingSocket, of flow: FlowHandle) {
+    func deliverRemainingData(through socket: LingeringSocket, of flow: FlowHandle) {
         // A load-balanced connection needs no authorization check here, because its data was already checked by the flows to the
         // callee's instances.
-        if driver.http?.balanced.contains(flow) == true { return socket.start() }
-        guard let subject = driver.core.authorizationContext(of: flow) else { return socket.abort() }
+        if driver.http?.balanced.isLoadBalanced(flow) == true { return socket.start() }
+        guard let subject = driver.core.reauthorizationContext(ofFlow: flow) else { return socket.abort() }
         closingCount += 1
         socket.isAllowed = { [unowned self] in driver.core.isFlowStillAllowed(subject, at: Now.current()) }
         socket.completion = { [unowned self] lostBytes in
@@ -320,12 +328,12 @@ final class FlowRouter: FlowOwner {
         socket.start()
     }
 
-    private func remove(_ id: FlowHandle) -> (any WorkloadFlow)? {
+    private func remove(_ id: FlowHandle) -> (any WorkloadFlowHandler)? {
         let flow = flows.removeValue(forKey: id)
         if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
         if !upstreams.isEmpty { upstreams.remove(id) }
         if flow is SplicedFlow { borrowedCount -= 1 }
-        if !isBorrowing { updateSocketPassing() }
+        if !isBorrowing { updatePassedSocketAcceptance() }
         return flow
     }
 
@@ -345,7 +353,9 @@ final class FlowRouter: FlowOwner {
     // MARK: Offering a flow to one of several instances
 
     /// Opens a stream to offer a flow to a callee instance. The flow's data stays in its socket until the offer is accepted.
-    func offerStream(_ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit) {
+    func offerFlowOnNewStream(
+        _ id: FlowHandle, _ linkID: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit
+    ) {
         guard let flow = flows[id] else { return }
         var open = open
         open.lendsSocket = canPassSocket(flow, over: driver.sessions.links[linkID])
@@ -354,18 +364,20 @@ final class FlowRouter: FlowOwner {
         else {
             offers[id] = nil
             let reason = driver.sessions.links[linkID] == nil ? CloseReason.sessionLost : .limit
-            return driver.submit(.offerFailed(id, linkID, reason))
+            return driver.submitToCore(.offerFailed(id, linkID, reason))
         }
-        offers[id] = PendingFlowOffer(
+        offers[id] = UnacceptedOutboundFlow(
             link: link, stream: stream, permit: permit, lendsSocket: open.lendsSocket)
-        driver.submit(.streamOpened(id, stream))
+        driver.submitToCore(.streamOpened(id, stream))
     }
 
     /// Attaches an offered flow to the stream of the instance that accepted it.
-    func attachOfferedFlow(_ id: FlowHandle) {
+    func attachFlowToAcceptingInstance(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
         offer.link.replaceStreamHandler(of: offer.stream, with: flow)
-        attachToStream(flow, offer.link, offer.stream, offer.permit, lendsSocket: offer.lendsSocket)
+        attachOutboundFlow(
+            flow, to: offer.link, stream: offer.stream, permit: offer.permit,
+            passesSocketToPeer: offer.lendsSocket)
     }
 }
 

@@ -36,7 +36,7 @@ final class PeerListener {
     /// A reference to this listener through which the acceptor thread delivers connections. Cleared on close.
     private let owner: NIOLoopBoundBox<PeerListener?>
 
-    /// Opens the configured listening sockets, or one on all addresses with a free port. Connections wait until `acceptPeers` is
+    /// Opens the configured listening sockets, or one on all addresses with a free port. Connections wait until `startAcceptingPeers` is
     /// called.
     ///
     /// - Parameters:
@@ -62,7 +62,9 @@ final class PeerListener {
         for text in configuration.advertise {
             endpoints.append(try PeerListener.parseEndpoint(text, configKey: "advertise"))
         }
-        if endpoints.isEmpty { endpoints = PeerListener.expandingWildcards(sockets.map(\.endpoint)) }
+        if endpoints.isEmpty {
+            endpoints = PeerListener.expandingWildcardAddresses(in: sockets.map(\.endpoint))
+        }
         own = endpoints
         isChosen = !configuration.listen.isEmpty || !configuration.advertise.isEmpty
         self.called = called
@@ -85,18 +87,21 @@ final class PeerListener {
     }
 
     /// Starts accepting connections from peers that know one of `keys`.
-    func acceptPeers(_ keys: HandshakeTagKeys) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
+    func startAcceptingPeers(handshakeKeys keys: HandshakeTagKeySet) throws(SystemError) {
+        try acceptor.setHandshakeKeys(keys)
+    }
 
     /// Sets the endpoints of this host's node, and the relays, through which peers can reach this sidecar. The node hands such
     /// peers' connections to the sidecar over the Unix socket at `path`.
     ///
     /// - Returns: whether the announced endpoints or relays have changed.
-    func updateNodeEndpoints(_ endpoints: [Endpoint], relays: [Endpoint], nodeSocketPath path: String) -> Bool
-    {
+    func setEndpointsReachableViaNode(
+        _ endpoints: [Endpoint], relays: [Endpoint], nodeSocketPath path: String
+    ) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
             guard let giver = Socket.connectWaitingForBacklog(to: path) else { return false }
-            acceptor.receiveConnections(overUnixSocket: giver)
+            acceptor.addDescriptorPassingSocket(giver)
             isGiven = true
         }
         defer {
@@ -106,7 +111,7 @@ final class PeerListener {
         return (node, self.relays) != (endpoints, relays)
     }
 
-    /// Records that the host's node has disconnected. The next `updateNodeEndpoints` with endpoints then reconnects to the node's
+    /// Records that the host's node has disconnected. The next `setEndpointsReachableViaNode` with endpoints then reconnects to the node's
     /// Unix socket.
     func handleNodeDisconnect() { isGiven = false }
 
@@ -114,7 +119,7 @@ final class PeerListener {
         acceptor.releasePendingConnectionSlot()
         let flight = Socket.peekFirstHandshakeMessage(on: socket)
         let isCalled = flight?.preamble.pattern == .called
-        guard let flight, !isCalled || Socket.consumeCallbackPreamble(from: socket) else {
+        guard let flight, !isCalled || Socket.discardReverseConnectionPreamble(from: socket) else {
             return Socket.abort(socket)
         }
         if isCalled { called(socket, CallbackID(flight)) } else { accept(socket) }
@@ -150,11 +155,11 @@ final class PeerListener {
 
     /// Expands each wildcard endpoint into the loopback address and the host's interface addresses. Loopback comes first, because
     /// most peers are local.
-    private static func expandingWildcards(_ endpoints: [Endpoint]) -> [Endpoint] {
+    private static func expandingWildcardAddresses(in endpoints: [Endpoint]) -> [Endpoint] {
         endpoints.flatMap { endpoint -> [Endpoint] in
             guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
             return [Endpoint(IPAddress(v4: 0x7F00_0001), endpoint.port)]
-                + HostAddresses.reachableEndpoints(at: endpoint)
+                + HostAddresses.reachableEndpoints(ofListenerAt: endpoint)
         }
     }
 }

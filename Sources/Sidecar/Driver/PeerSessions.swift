@@ -11,20 +11,20 @@ import Workloads
 
 /// Dials, accepts and owns the sessions with peers' sidecars.
 final class PeerSessions: PeerLinkDelegate {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private var listener: PeerListener?
     /// This host's zone, as its node reports it.
     private var zone: Zone?
     private(set) var links: [LinkID: PeerLink] = [:]
     private var acceptedLinkCount: UInt64 = 0
     /// The links that are waiting for a callee to open a reverse connection.
-    private var pendingCallbacks: [CallbackID: (link: LinkID, target: DialTarget)] = [:]
+    private var pendingCallbacks: [CallbackID: (link: LinkID, target: PeerDialTarget)] = [:]
     private var handshakes = PendingHandshakeLimiter<LinkID>()
     /// The earliest time at which another failed handshake is logged. Until then, failures are only counted.
     private var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
     private var isCipherPrepared = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     func send(_ frame: ControlFrame, on link: LinkID) {
         guard let link = links[link] else { return }
@@ -39,7 +39,7 @@ final class PeerSessions: PeerLinkDelegate {
         listener = try PeerListener(
             driver.core.configuration, on: driver.loop,
             local: driver.paths.peerSidecarSocketPath(of: driver.launch.instance),
-            called: { [unowned self] in handleReverseConnection($0, $1) },
+            called: { [unowned self] in startHandshake(overReverseConnection: $0, callbackID: $1) },
             accept: { [unowned self] in accept($0) })
     }
 
@@ -47,7 +47,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Records how peers reach this host, and announces any change.
     func updateReachability(endpoints: [Endpoint], relays: [Endpoint], zone: Zone?) {
-        let endpointsChanged = listener?.updateNodeEndpoints(
+        let endpointsChanged = listener?.setEndpointsReachableViaNode(
             endpoints, relays: relays, nodeSocketPath: driver.paths.callsSocket)
         let zoneChanged = zone != self.zone
         self.zone = zone
@@ -57,15 +57,15 @@ final class PeerSessions: PeerLinkDelegate {
     func handleNodeLoss() { listener?.handleNodeDisconnect() }
 
     func acceptPeers(using credentials: CredentialSource) throws(SystemError) {
-        try listener?.acceptPeers(credentials.firstFlightKeys)
+        try listener?.startAcceptingPeers(handshakeKeys: credentials.firstFlightKeys)
     }
 
-    func closeLink(_ link: LinkID, _ reason: CloseReason) {
+    func closeLink(_ link: LinkID, reason: CloseReason) {
         pendingCallbacks = pendingCallbacks.filter { $0.value.link != link }
         links.removeValue(forKey: link)?.close(reason)
     }
 
-    func dial(_ id: LinkID, _ target: DialTarget) {
+    func dial(_ id: LinkID, _ target: PeerDialTarget) {
         guard let credential = driver.identity.credentials?.current else { return }
         preloadCipherLibrary()
         links[id] = PeerLink.dial(
@@ -81,7 +81,7 @@ final class PeerSessions: PeerLinkDelegate {
     /// Accepts a direct connection whose first handshake message is valid.
     private func accept(_ socket: Int32) { accept(socket, .direct) }
 
-    private func accept(_ socket: Int32, _ path: SessionConnectionPath) {
+    private func accept(_ socket: Int32, _ path: SessionConnectionKind) {
         guard let credentials = driver.identity.credentials, driver.stage != .stopping,
             links.count < Limits.linksMaximum
         else {
@@ -110,27 +110,27 @@ final class PeerSessions: PeerLinkDelegate {
         handshakes.remove(link.id)
         link.send(.finishesStreams)
         if !driver.router.isBorrowing { link.send(.borrows(false)) }
-        driver.submit(.linkEstablished(link.id, peer, link.path))
+        driver.submitToCore(.linkEstablished(link.id, peer, link.path))
     }
 
     func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer) {
         driver.counters.handshakes += 1
-        driver.submit(.linkRenewed(link.id, peer))
+        driver.submitToCore(.linkRenewed(link.id, peer))
     }
 
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest) {
-        driver.submit(.inboundOpen(driver.router.nextFlowHandle(), link.id, stream, open))
+        driver.submitToCore(.inboundOpen(driver.router.nextFlowHandle(), link.id, stream, open))
     }
 
     func link(_ link: PeerLink, received frame: ControlFrame) {
-        driver.submit(.frame(link.id, frame))
+        driver.submitToCore(.frame(link.id, frame))
     }
 
     func linkClosed(_ link: PeerLink, _ reason: CloseReason, detail: String) {
         if handshakes.remove(link.id) { recordHandshakeFailure(link, reason, detail) }
         guard links.removeValue(forKey: link.id) != nil else { return }
-        driver.submit(.linkClosed(link.id, reason, detail: detail))
-        driver.drainer.recordLoss(of: link.id, reason)
+        driver.submitToCore(.linkClosed(link.id, reason, detail: detail))
+        driver.drainer.recordLossIfUnacknowledged(on: link.id, closeReason: reason)
     }
 
     /// Counts a failed handshake. The peer knew this sidecar's key, but then disconnected or sent an invalid version, payload or
@@ -145,7 +145,7 @@ final class PeerSessions: PeerLinkDelegate {
 
     func reportEndpoints() {
         guard let listener else { return }
-        driver.submit(
+        driver.submitToCore(
             .listening(
                 listener.endpoints, relays: Set(listener.relays), callable: listener.callbackEndpoints,
                 zone: zone))
@@ -153,24 +153,26 @@ final class PeerSessions: PeerLinkDelegate {
 
     // MARK: Reverse connections, as the caller
 
-    func requestReverseConnection(_ id: LinkID, _ target: DialTarget) {
+    func requestReverseConnection(forLink id: LinkID, from target: PeerDialTarget) {
         var generator = SystemRandomNumberGenerator()
         let bytes = (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let ephemeral = X25519KeyPair(secret: .random())
         guard let number = CallbackID(bytes),
-            let route = driver.core.makeCallbackRequest(for: id, number, ephemeral: ephemeral, at: .current())
+            let route = driver.core.makeCallbackRequest(
+                for: id, callbackID: number, ephemeralKey: ephemeral, at: .current())
         else { return }
         pendingCallbacks[number] = (id, target)
-        driver.node.client.requestCallback(route)
+        driver.node.client.askPeerToConnectBack(route)
     }
 
     /// Starts the handshake with a callee that has connected back on request.
-    private func handleReverseConnection(_ socket: Int32, _ number: CallbackID) {
+    private func startHandshake(overReverseConnection socket: Int32, callbackID number: CallbackID) {
         guard let call = pendingCallbacks.removeValue(forKey: number),
             let credential = driver.identity.credentials?.current
         else { return Socket.abort(socket) }
-        links[call.link] = PeerLink.initiateOverCallback(
-            id: call.link, target: call.target, credential: credential, over: socket, on: driver.socketEvents,
+        links[call.link] = PeerLink.initiateOverReverseConnection(
+            id: call.link, target: call.target, credential: credential, socket: socket,
+            on: driver.socketEvents,
             delegate: self)
     }
 
@@ -178,12 +180,14 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Opens a reverse connection to the sidecar that requested it, directly or through its relay. That sidecar then starts the
     /// handshake.
-    func openReverseConnection(to endpoints: [Endpoint], _ number: CallbackID, _ path: SessionConnectionPath)
-    {
+    func openReverseConnection(
+        to endpoints: [Endpoint], callbackID number: CallbackID, path: SessionConnectionKind
+    ) {
         guard let endpoint = endpoints.first, driver.stage == .ready || driver.stage == .starting,
             let credential = driver.identity.credentials?.current
         else { return }
-        let flight = number.firstHandshakeMessage(of: credential.bundle.id, credential.discoveryKey)
+        let flight = number.encodeCallbackOpeningMessage(
+            domain: credential.bundle.id, discoveryKey: credential.discoveryKey)
         let timeout = TimeAmount.nanoseconds(Int64(Limits.callBackDuration.nanoseconds / 2))
         PendingConnect.connect(to: endpoint, atMost: timeout, driver.socketEvents) { [self] outcome in
             switch outcome {
@@ -193,7 +197,7 @@ final class PeerSessions: PeerLinkDelegate {
                 accept(socket, path)
             case .failure(let error):
                 driver.logger.info("cannot open a reverse connection to the client at \(endpoint): \(error)")
-                openReverseConnection(to: Array(endpoints.dropFirst()), number, path)
+                openReverseConnection(to: Array(endpoints.dropFirst()), callbackID: number, path: path)
             }
         }
     }
@@ -206,10 +210,10 @@ final class PeerSessions: PeerLinkDelegate {
     /// PONG before its core has processed the VERDICTS in the same packet, so a second PING follows. The launcher waits at most
     /// `Limits.leavingDuration` for the `left` message.
     func announceDeparture(then done: @escaping () -> Void) {
-        driver.submit(.leaving)
+        driver.submitToCore(.leaving)
         let deadline = MonotonicTime.current() + Limits.leavingDuration
         ping(driver.core.callerLinks) { [self] in
-            ping(driver.core.callerLinks) { [self] in awaitRecentFlows(until: deadline, done) }
+            ping(driver.core.callerLinks) { [self] in waitUntilNoRecentFlows(deadline: deadline, then: done) }
         }
     }
 
@@ -230,11 +234,11 @@ final class PeerSessions: PeerLinkDelegate {
 
     /// Waits until no flow was opened recently, or until `deadline`. Many programs exit immediately on their stop signal, and
     /// would drop requests that have just arrived.
-    private func awaitRecentFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
+    private func waitUntilNoRecentFlows(deadline: MonotonicTime, then done: @escaping () -> Void) {
         let now = MonotonicTime.current()
-        guard now < deadline, driver.core.hasRecentConnection(at: now) else { return done() }
+        guard now < deadline, driver.core.hasRecentInboundConnection(at: now) else { return done() }
         driver.loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
-            awaitRecentFlows(until: deadline, done)
+            waitUntilNoRecentFlows(deadline: deadline, then: done)
         }
     }
 }

@@ -7,7 +7,7 @@
 //                                        ▲              │
 //                                        └──── wait ────┘  if bytes remain: release the state and name, notify the launcher
 //
-//   `DrainSchedule` decides how long to wait. Sessions, permits and the policy stay in force throughout.
+//   `ExitDrainSchedule` decides how long to wait. Sessions, permits and the policy stay in force throughout.
 
 import Glibc
 import Identity
@@ -23,7 +23,7 @@ import Workloads
 private struct DrainState {
     enum HandoverPhase { case notStarted, started, done }
 
-    var schedule: DrainSchedule
+    var schedule: ExitDrainSchedule
     /// The backlog at the last check.
     var backlog = DrainBacklog()
     /// The peer links that still had unacknowledged data at the last check.
@@ -47,7 +47,7 @@ final class ShutdownDrainer {
     /// which takes milliseconds.
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
-    private let driver: Driver
+    private let driver: SidecarDriver
     /// The state of the drain, or nil until the program has exited.
     private var drain: DrainState?
 
@@ -56,7 +56,7 @@ final class ShutdownDrainer {
     /// Whether all callers have acknowledged that this instance is leaving.
     private var isWithdrawn: Bool = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     var isDraining: Bool { drain != nil }
 
@@ -64,7 +64,7 @@ final class ShutdownDrainer {
     var isDrained: Bool { isWithdrawn && !driver.core.hasCallerConnection }
 
     /// Redirects new callers to other instances. The program's outgoing connections are unaffected.
-    func redirectCallers(then done: @escaping () -> Void) {
+    func redirectNewCallersToOtherInstances(then done: @escaping () -> Void) {
         if driver.isBeside, !isLeaving { driver.logger.info("sending new callers elsewhere") }
         isLeaving = true
         driver.sessions.announceDeparture { [self] in
@@ -75,17 +75,19 @@ final class ShutdownDrainer {
 
     /// Redirects new clients to other instances, then tells the launcher that the program may be stopped. With `--beside`, first
     /// waits for open connections to end, because the sidecar doesn't see the program exit.
-    func prepareToStop() {
+    func prepareForProgramStop() {
         if driver.isBeside {
             driver.logger.info("stopping; open connections: \(driver.router.connectionCount)")
         }
-        redirectCallers { [self] in notifyLauncherWhenIdle() }
+        redirectNewCallersToOtherInstances { [self] in notifyLauncherOnceProgramMayStop() }
     }
 
-    private func notifyLauncherWhenIdle() {
+    private func notifyLauncherOnceProgramMayStop() {
         guard driver.isBeside, driver.router.connectionCount > 0 else { return driver.launcher.send(.left) }
         if !driver.isShuttingDown {
-            driver.socketEvents.schedule(after: .milliseconds(20)) { [self] in notifyLauncherWhenIdle() }
+            driver.socketEvents.schedule(after: .milliseconds(20)) { [self] in
+                notifyLauncherOnceProgramMayStop()
+            }
         }
     }
 
@@ -102,25 +104,25 @@ final class ShutdownDrainer {
             return driver.stopImmediately()
         }
         drain = DrainState(
-            schedule: DrainSchedule(
+            schedule: ExitDrainSchedule(
                 launcherWaits: driver.launcher.protocolLevel >= LaunchProtocolVersion.draining, at: .current()
             ))
         // Process pending socket events first, because the program may have connected, written and exited before the sidecar noticed.
         driver.socketEvents.dispatchPendingEvents()
         driver.sessions.stopListening()
-        driver.submit(.programExited)
-        driver.router.failPendingInboundFlows()
+        driver.submitToCore(.programExited)
+        driver.router.reportPendingInboundFlowsAsRefused()
         // If this sidecar is a gateway, leave its published ports open. The ports belong to its launcher, and the next gateway
         // may be using them.
         if !driver.isGateway { driver.ports.closeAll() }
-        measureBacklog()
+        measureBacklogAndAdvanceDrain()
     }
 
-    private func measureBacklog() {
+    private func measureBacklogAndAdvanceDrain() {
         guard let http = driver.http else { return measureUserSpaceStackBacklog(adding: DrainBacklog()) }
-        // If the HTTP process doesn't respond, assume that it still holds data. Count only its bytes here, because `flowBacklog`
+        // If the HTTP process doesn't respond, assume that it still holds data. Count only its bytes here, because `closeDeliveredFlowsAndMeasureRest`
         // counts its connections.
-        http.synchronizeWithProcess(measuresBacklog: true) { [self] in
+        http.waitForProcessToCatchUp(measuresBacklog: true) { [self] in
             measureUserSpaceStackBacklog(
                 adding: DrainBacklog(
                     connections: 0, bytes: ($0 ?? 1) + (http.ports?.sockets.undeliveredByteCount ?? 0)))
@@ -128,28 +130,28 @@ final class ShutdownDrainer {
     }
 
     private func measureUserSpaceStackBacklog(adding httpBacklog: DrainBacklog) {
-        guard let stack = driver.tap.stack else { return advanceDrain(httpBacklog) }
+        guard let stack = driver.tap.stack else { return advanceDrain(childProcessBacklog: httpBacklog) }
         stack.measureBacklog(atMost: .seconds(1)) { [self] backlog in
             // If the user-space stack doesn't respond, assume that it still holds data.
             var total: DrainBacklog = backlog ?? DrainBacklog(connections: 1, bytes: 1)
             total += httpBacklog
-            advanceDrain(total)
+            advanceDrain(childProcessBacklog: total)
         }
     }
 
-    private func advanceDrain(_ childBacklog: DrainBacklog) {
+    private func advanceDrain(childProcessBacklog childBacklog: DrainBacklog) {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
             // The state store's replica can leave its group now, because the user-space stack has passed on the program's last
             // connections to the store.
             drain?.leadsUntil = now + Self.leaderTimeout
-            driver.replica.announceDeparture()
+            driver.replica.tellStateProcessToLeave()
         }
         var backlog: DrainBacklog = childBacklog
-        backlog += flowBacklog()
-        backlog += driver.ports.portProxy?.closeDrainedConnections() ?? DrainBacklog()
-        backlog += linkBacklog(countsConnections: backlog.connections == 0)
+        backlog += closeDeliveredFlowsAndMeasureRest()
+        backlog += driver.ports.portProxy?.closeDrainedAndMeasureBacklog() ?? DrainBacklog()
+        backlog += measureUnacknowledgedSessionData(countsConnections: backlog.connections == 0)
         if backlog.connections > 0 { backlog.bytes += bytesInClosedSockets(at: now) }
         let isLeading: Bool = driver.replica.isLeader && now < drain?.leadsUntil ?? now
         backlog.needsGrace = backlog.needsGrace || isLeading
@@ -157,26 +159,28 @@ final class ShutdownDrainer {
         guard let step = drain?.schedule.nextStep(backlog, at: now) else { return }
         switch step {
         case .wait(let pause):
-            if backlog.bytes > 0, !isLeading { releaseNameAndStateStore(at: now) }
+            if backlog.bytes > 0, !isLeading { releaseNameAndStoreToNextInstance(at: now) }
             reportDrainProgress(backlog, at: now)
-            driver.socketEvents.schedule(after: pause) { [self] in measureBacklog() }
-        case .done: finishDrain(notice: nil, resetsConnections: backlog.connections > 0)
+            driver.socketEvents.schedule(after: pause) { [self] in measureBacklogAndAdvanceDrain() }
+        case .done:
+            finishDrainAndStopSidecar(undeliveredNotice: nil, resetsConnections: backlog.connections > 0)
         case .giveUp(let cause):
-            finishDrain(notice: cause.undeliveredDataMessage(backlog), resetsConnections: true)
+            finishDrainAndStopSidecar(
+                undeliveredNotice: cause.undeliveredDataMessage(backlog), resetsConnections: true)
         }
     }
 
-    func abortDrain() { drain?.schedule.interrupt() }
+    func abortDrain() { drain?.schedule.shortenAfterInterruption() }
 
     // MARK: Measuring the backlog
 
-    private func flowBacklog() -> DrainBacklog {
+    private func closeDeliveredFlowsAndMeasureRest() -> DrainBacklog {
         var backlog = DrainBacklog()
         for (id, flow) in driver.router.flows {
             // Skip flows that don't end when this program exits: UDP associations, and outside clients of a published port that
             // another workload serves.
-            guard let connection = flow as? any ConnectionFlow,
-                !driver.ports.isOutsideClient(driver.core.balancedConnection(of: id) ?? id)
+            guard let connection = flow as? any TCPFlowHandler,
+                !driver.ports.isOutsideClient(driver.core.balancedConnection(servedByUpstream: id) ?? id)
             else {
                 backlog.needsGrace = true
                 continue
@@ -188,11 +192,11 @@ final class ShutdownDrainer {
         return backlog
     }
 
-    private func linkBacklog(countsConnections: Bool) -> DrainBacklog {
+    private func measureUnacknowledgedSessionData(countsConnections: Bool) -> DrainBacklog {
         var backlog = DrainBacklog()
         var unconfirmed: Set<LinkID> = []
         for (id, link) in driver.sessions.links {
-            let (bytes, hasSignal) = link.checkUnconfirmedTraffic()
+            let (bytes, hasSignal) = link.pollUnacknowledgedTraffic()
             // If this sidecar is a gateway, don't wait for its peer connections to empty, because outside clients keep sending.
             guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
@@ -208,7 +212,8 @@ final class ShutdownDrainer {
     private func bytesInClosedSockets(at now: MonotonicTime) -> Int {
         guard let state = drain, driver.network != nil else { return 0 }
         let countedAt: MonotonicTime = state.closingBytes?.at ?? state.schedule.startedAt
-        guard now - countedAt >= Self.closingBytesInterval, let count = driver.program.bytesInClosedSockets()
+        guard now - countedAt >= Self.closingBytesInterval,
+            let count = driver.program.queuedByteCountAfterProgramExit()
         else {
             return state.closingBytes?.count ?? 0
         }
@@ -219,14 +224,14 @@ final class ShutdownDrainer {
     // MARK: Handing over to the next instance
 
     /// Releases the state store's directory and the workload's name. The next instance needs both, and may have a different config.
-    private func releaseNameAndStateStore(at now: MonotonicTime) {
+    private func releaseNameAndStoreToNextInstance(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
             driver.launcher.protocolLevel >= LaunchProtocolVersion.draining,
             now - state.schedule.startedAt >= Self.handoverDelay
         else { return }
         drain?.handover = .started
         driver.replica.close()
-        driver.identity.reportDraining { [unowned self] in drain?.handover = .done }
+        driver.identity.reportDrainingToIssuer { [unowned self] in drain?.handover = .done }
     }
 
     private func reportDrainProgress(_ backlog: DrainBacklog, at now: MonotonicTime) {
@@ -240,7 +245,7 @@ final class ShutdownDrainer {
     // MARK: Losses
 
     /// Records a connection that mesh reset while the program's data was still undelivered.
-    func recordLoss(_ record: FlowRecord) {
+    func recordLossIfFlowWasReset(_ record: FlowRecord) {
         guard driver.stage != .stopping, drain?.backlog.bytes ?? 0 > 0, record.port.protocol == .tcp,
             record.event == .close || record.event == .refused && record.direction == .outbound,
             let reason = record.reason, reason != .finished, reason != .workloadReset
@@ -250,7 +255,7 @@ final class ShutdownDrainer {
 
     /// Records a data loss if the session on `link` closed with unacknowledged data and no loss has been recorded yet. A clean
     /// shutdown of the peer isn't a loss, because the peer's program can no longer read the data.
-    func recordLoss(of link: LinkID, _ reason: CloseReason) {
+    func recordLossIfUnacknowledged(on link: LinkID, closeReason reason: CloseReason) {
         guard drain?.unconfirmedLinks.remove(link) != nil, reason != .shutdown, drain?.losses.isEmpty == true
         else { return }
         drain?.losses.append(reason)
@@ -261,21 +266,21 @@ final class ShutdownDrainer {
     /// Reports any lost data and stops the sidecar.
     ///
     /// - Parameter resets: true if connections are still open. Those connections are then reset and recorded.
-    private func finishDrain(notice: String?, resetsConnections resets: Bool) {
+    private func finishDrainAndStopSidecar(undeliveredNotice notice: String?, resetsConnections resets: Bool)
+    {
         let losses: [CloseReason] = drain?.losses ?? []
         if !losses.isEmpty {
             let reasons: String = Set(losses.map(\.name)).sorted().joined(separator: ", ")
-            report(
-                undelivered:
-                    "\(losses.count) connection\(losses.count == 1 ? " was" : "s were") reset before the "
+            reportUndeliveredData(
+                "\(losses.count) connection\(losses.count == 1 ? " was" : "s were") reset before the "
                     + "program's last bytes were delivered (\(reasons)); see mesh flows --ended")
         }
-        if let notice { report(undelivered: notice) }
+        if let notice { reportUndeliveredData(notice) }
         driver.markStopping()
         guard resets else { return stopOnNextLoopIteration() }
-        driver.ports.portProxy?.resetAll()
+        driver.ports.portProxy?.resetAllConnections()
         guard let stack = driver.tap.stack else { return stopOnNextLoopIteration() }
-        stack.resetEgressConnections(atMost: .milliseconds(200)) { [self] in stopOnNextLoopIteration() }
+        stack.resetEgressConnections(timeout: .milliseconds(200)) { [self] in stopOnNextLoopIteration() }
     }
 
     /// Stops the sidecar on the next event loop iteration, so that the port proxy's queued reports are recorded first.
@@ -283,7 +288,7 @@ final class ShutdownDrainer {
         driver.loop.assumeIsolated().execute { [self] in driver.stopImmediately() }
     }
 
-    private func report(undelivered text: String) {
+    private func reportUndeliveredData(_ text: String) {
         driver.logger.warning("\(text)")
         // Launchers of earlier releases don't know the `undelivered` message, so send `refused` instead. Such a launcher prints a
         // `refused` message only on a terminal.

@@ -11,9 +11,9 @@ import Workloads
 
 /// Saves the addresses, configuration and policy that a replacement sidecar needs, and loads policies.
 final class SidecarRecoveryFiles {
-    private let driver: Driver
+    private let driver: SidecarDriver
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     private var policyPath: String { driver.instanceDirectory + "/" + MeshPaths.policyName }
 
@@ -22,13 +22,13 @@ final class SidecarRecoveryFiles {
         guard driver.launch.incarnation > 1,
             let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
         else { return }
-        driver.submit(.policy(bytes))
+        driver.submitToCore(.policy(bytes))
     }
 
     /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. If the file
     /// is missing, a replacement sidecar asks the node for the policy, and blocks all traffic until it has the version named in
     /// its certificate.
-    func save(policy bytes: [UInt8]) {
+    func scheduleSave(policy bytes: [UInt8]) {
         guard bytes == driver.core.signedPolicy?.encoded else { return }
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         driver.loop.execute { bound.value.write(policy: bytes) }
@@ -54,16 +54,16 @@ final class SidecarRecoveryFiles {
         do {
             try startThread(named: "mesh-policy") {
                 let result = read()
-                loop.execute { bound.value.driver.submit(.policyRead(result, as: head)) }
+                loop.execute { bound.value.driver.submitToCore(.policyRead(result, as: head)) }
             }
         } catch {
             driver.logger.warning("cannot start a thread, parsing the policy on the event loop: \(error)")
-            driver.submit(.policyRead(read(), as: head))
+            driver.submitToCore(.policyRead(read(), as: head))
         }
     }
 
     /// Saves the virtual address table atomically. The write finishes before the driver performs the core's next effect.
-    func saveAddresses(_ addresses: [UInt8]) {
+    func saveVirtualAddressTable(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(
                 driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)

@@ -22,20 +22,20 @@ private struct OutsideClient {
 /// If a port forwards to another workload, each outside client becomes an ordinary outbound flow. Its socket is passed to a
 /// callee on this host, or its data is sent over the session to another host.
 final class PortPublisher {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private(set) var portProxy: PortProxy?
     private var publishedSockets: [Int32] = []
     /// The TCP listeners that were shut down when the program exited. The port proxy still needs their descriptors to match open
     /// connections to rules.
     private var closedPorts: [(line: PortPublication, socket: Int32)] = []
-    let substitutes = SharedSubstituteAddresses()
+    let substitutes = SharedSubstituteAddressTable()
     /// The UDP sockets of the `publish` entries that forward to other workloads.
     private var publishedDatagrams: [Int32: PublishedUDPPort] = [:]
     /// The flows of outside clients that are forwarded to other workloads.
     private var clients: [FlowHandle: OutsideClient] = [:]
-    private lazy var gatewaySockets = GatewaySockets(driver)
+    private lazy var gatewaySockets = GatewayHostSocketSet(driver)
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Whether this sidecar asks the launcher to open and close host ports at run time, so that changing a privileged port needs
     /// no restart. A launcher of release 0.2.0 instead passes the ports to the HTTPS site server once, at startup.
@@ -46,18 +46,19 @@ final class PortPublisher {
     var hasClients: Bool { !clients.isEmpty }
 
     /// Stores a socket that the launcher opened for a `publish` entry.
-    func addLauncherSocket(_ socket: Int32?) {
+    func addSocketOpenedByLauncher(_ socket: Int32?) {
         guard let socket else { return }
         publishedSockets.append(socket)
     }
 
-    func apply(_ rules: PortProxyRules) {
+    func apply(_ rules: PortProxyAdmissionRules) {
         // Most workloads publish nothing, so they don't need the proxy's thread and tables.
         guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
         // After the program's exit the rules still apply to open connections, but no port is opened.
         let isClosed: Bool = driver.drainer.isDraining && !driver.isGateway
-        let unused = requestsPorts && !isClosed ? gatewaySockets.reconcile(with: lines) : []
+        let unused =
+            requestsPorts && !isClosed ? gatewaySockets.reconcileReturningUnusedSockets(with: lines) : []
         // Don't accept clients before there is a certificate, because the rules would refuse them all. They wait in the listen backlog.
         guard driver.identity.credentials != nil else { return }
         do {
@@ -82,7 +83,7 @@ final class PortPublisher {
         for line in driver.core.portProxyRules.entries.map(\.publication) where line.port.protocol == .tcp {
             let socket: Int32? =
                 requestsPorts
-                ? gatewaySockets.socket(for: line) : publishedSockets.first(where: line.isServed)
+                ? gatewaySockets.socket(for: line) : publishedSockets.first(where: line.matchesBoundSocket)
             if let socket { closedPorts.append((line, socket)) }
         }
         for id in clients.keys.sorted() { (driver.router.flows[id] as? any UDPAssociation)?.expire() }
@@ -114,7 +115,7 @@ final class PortPublisher {
             log: { logger.warning("\($0)") },
             report: { reports, arrivals in
                 loop.execute {
-                    if !reports.isEmpty { bound.value.driver.submit(.cameToPortProxy(reports)) }
+                    if !reports.isEmpty { bound.value.driver.submitToCore(.cameToPortProxy(reports)) }
                     for arrival in arrivals { bound.value.acceptClient(arrival) }
                 }
             })
@@ -144,7 +145,7 @@ final class PortPublisher {
 
     /// Returns the socket for a `publish` entry, binding it if necessary. Logs the error and returns -1 if that fails.
     private func publishedSocket(for publication: PortPublication) -> Int32 {
-        if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
+        if let known = publishedSockets.first(where: { publication.matchesBoundSocket($0) }) { return known }
         let address = publication.address?.bytes ?? []
         let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
         let socket = mesh_publish(address, address.count, publication.port.port, isStream)
@@ -166,7 +167,7 @@ final class PortPublisher {
     func writeStatus(to json: inout JSONWriter) {
         let substitutes = substitutes.all
         guard !driver.core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }
-        let seen = portProxy?.connectedClients() ?? []
+        let seen = portProxy?.connectedClientReports() ?? []
         json.member("published", array: driver.core.portProxyRules.entries) { writer, entry in
             let publication = entry.publication
             writer.writeObject {
@@ -210,16 +211,18 @@ final class PortPublisher {
     }
 
     /// Handles the launcher's response to a request for a port.
-    func handlePortResponse(_ line: PortPublication, _ socket: Int32?, failure: Int32) {
-        if gatewaySockets.store(socket, for: line, failure: failure) { apply(driver.core.portProxyRules) }
+    func handleLauncherPortResponse(for line: PortPublication, socket: Int32?, errorCode failure: Int32) {
+        if gatewaySockets.storeLauncherResponse(socket: socket, for: line, errorCode: failure) {
+            apply(driver.core.portProxyRules)
+        }
     }
 
     // MARK: Outside clients
 
-    private func acceptClient(_ arrival: ForwardedClientConnection) {
+    private func acceptClient(_ arrival: CrossWorkloadClientConnection) {
         guard driver.stage != .stopping, driver.router.socketCount < driver.router.flowsMaximum else {
             driver.counters.refusedConnections += 1
-            arrival.load.add(-1)
+            arrival.load.adjustCount(by: -1)
             return Socket.abort(arrival.socket)
         }
         let flow = FlowSocket(
@@ -228,8 +231,10 @@ final class PortPublisher {
         flow.preface = arrival.header
         flow.isLendable = arrival.client.port != 0
         driver.router.insert(flow, as: flow.handle)
-        clients[flow.handle] = OutsideClient(line: arrival.line) { [load = arrival.load] in load.add(-1) }
-        driver.submit(.clientCame(flow.handle, arrival.client, by: arrival.line))
+        clients[flow.handle] = OutsideClient(line: arrival.line) { [load = arrival.load] in
+            load.adjustCount(by: -1)
+        }
+        driver.submitToCore(.clientCame(flow.handle, arrival.client, by: arrival.line))
         flow.startWatching()
     }
 
@@ -252,7 +257,7 @@ final class PortPublisher {
         return zip(lines, sockets).map { line, socket in
             guard socket >= 0, line.callee != nil, line.port.protocol == .udp else { return socket }
             let port = former.removeValue(forKey: socket) ?? PublishedUDPPort(socket, line, driver)
-            port.updatePublication(line)
+            port.updatePortConfiguration(line)
             publishedDatagrams[socket] = port
             return -1
         }
@@ -260,7 +265,7 @@ final class PortPublisher {
 }
 
 extension PortPublication {
-    fileprivate func isServed(by socket: Int32) -> Bool {
+    fileprivate func matchesBoundSocket(_ socket: Int32) -> Bool {
         let type = Socket.value(.socketLevel(SO_TYPE), of: socket)
         guard let local = Socket.localEndpoint(of: socket), local.port == port.port,
             (type == Int32(SOCK_STREAM.rawValue)) == (port.protocol == .tcp)

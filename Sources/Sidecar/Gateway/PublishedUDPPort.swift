@@ -14,7 +14,7 @@ import Workloads
 final class PublishedUDPPort: SocketHandler {
     private let socket: Int32
     private var line: PortPublication
-    private unowned let driver: Driver
+    private unowned let driver: SidecarDriver
     /// The pair of addresses (client and local) that replies use, for each client that has a UDP association.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
     /// The addresses of the datagram that is being handled.
@@ -29,14 +29,14 @@ final class PublishedUDPPort: SocketHandler {
         _ = mesh_answer_datagram(socket, bytes, bytes.count, &ends)
     }
 
-    init(_ socket: Int32, _ line: PortPublication, _ driver: Driver) {
+    init(_ socket: Int32, _ line: PortPublication, _ driver: SidecarDriver) {
         self.socket = socket
         self.line = line
         self.driver = driver
         _ = driver.socketEvents.watchLevelTriggered(SocketEventDispatcher.input, of: socket, for: self)
     }
 
-    func updatePublication(_ line: PortPublication) {
+    func updatePortConfiguration(_ line: PortPublication) {
         self.line = line
         refused = []
     }
@@ -56,18 +56,18 @@ final class PublishedUDPPort: SocketHandler {
     private func isClientAllowed(_ client: Endpoint) -> Bool {
         let decision = driver.core.portProxyRules.clientAdmissionDecision(line, client: client.address)
         if !decision.isAllowed, refused.count < 1_024, refused.insert(client.address).inserted {
-            let report = OutsideClientReport(
+            let report = OutsideClientEventReport(
                 .refused(decision.reason), client: client, port: ServicePort(line.target, .udp),
                 rule: decision.rule, callee: line.callee)
-            driver.submit(.cameToPortProxy([report]))
+            driver.submitToCore(.cameToPortProxy([report]))
         }
         return decision.isAllowed
     }
 }
 
 extension PublishedUDPPort: UDPAssociationOwner {
-    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
-        driver.datagrams.makeAssociationIfAllowed(make)
+    func addAssociationIfWithinLimits<Made: WorkloadFlowHandler>(_ make: (FlowHandle) -> Made) -> Made? {
+        driver.datagrams.addAssociationIfWithinLimits(make)
     }
 
     func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
@@ -75,18 +75,21 @@ extension PublishedUDPPort: UDPAssociationOwner {
         ends[source] = current
         // The closure retains this object for the lifetime of the association.
         driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
-        driver.submit(.clientCame(association.handle, source, by: line))
+        driver.submitToCore(.clientCame(association.handle, source, by: line))
     }
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.router.flowEnded(flow, reason) }
+    func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) {
+        driver.router.flowEnded(flow, reason)
+    }
 
     /// Returns nil. If the callee replies from a different port, the host has no socket through which to send that reply.
-    func replyListener(at endpoint: Endpoint) -> DatagramListener? { nil }
+    func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener? { nil }
 
     func removeListener(_ listener: DatagramListener) {}
 
     /// Does nothing, because a published port is always served while its socket is open.
-    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {}
+    func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
+    {}
 
     func sendPortUnreachable(source: Endpoint, destination: Endpoint) {}
 }

@@ -37,11 +37,11 @@ enum HTTPProcessCommand: Equatable {
 }
 
 /// A report from the HTTP process to the sidecar, which treats it as untrusted input.
-enum HTTPProcessReport: Equatable {
+enum HTTPProcessToSidecarMessage: Equatable {
     case started(version: UInt64, process: Int32)
     case failed(String)
     case counted(grant: Int, rule: String, RequestCounts)
-    case refused(HTTPConnectionOrigin, request: String, RequestRefusal, isEnforced: Bool)
+    case refused(HTTPConnectionOrigin, request: String, RequestRefusalReason, isEnforced: Bool)
     /// A response is no longer authorized, so the sidecar must drop any of its data that is still buffered.
     case revoked(HTTPConnectionID)
     case synced(backlog: UInt32)
@@ -50,7 +50,7 @@ enum HTTPProcessReport: Equatable {
     case open(UInt32, connection: UInt32, preferred: LinkID?)
     /// A load-balanced connection needs no more upstream connections.
     case released(UInt32)
-    case summary(RequestSummary, route: Int)
+    case summary(InstanceRequestStatistics, route: Int)
     /// The number of retries since the previous `retried` report.
     case retried(UInt64)
     /// A request has timed out while queued in the HTTP process. `connection` is set in the client's sidecar, and nil in the
@@ -68,13 +68,17 @@ extension HTTPProcessCommand {
     var encoded: [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .grant(let number, let grant): [.number(1), .number(number), .bytes(grant.item.encoded())]
+            case .grant(let number, let grant):
+                [.unsignedInteger(1), .unsignedInteger(number), .bytes(grant.item.encoded())]
             case .inspect(let origin, let caller, let program):
-                [.number(2), origin.item, .number(caller), .number(program)]
-            case .sync(let measuresBacklog): [.number(3), .bool(measuresBacklog)]
-            case .route(let number, let route): [.number(4), .number(number), route?.item ?? .null]
-            case .balance(let stream, let route): [.number(5), .number(stream), .number(route)]
-            case .opened(let stream, let link): [.number(6), .number(stream), .number(link.number)]
+                [.unsignedInteger(2), origin.item, .unsignedInteger(caller), .unsignedInteger(program)]
+            case .sync(let measuresBacklog): [.unsignedInteger(3), .bool(measuresBacklog)]
+            case .route(let number, let route):
+                [.unsignedInteger(4), .unsignedInteger(number), route?.item ?? .null]
+            case .balance(let stream, let route):
+                [.unsignedInteger(5), .unsignedInteger(stream), .unsignedInteger(route)]
+            case .opened(let stream, let link):
+                [.unsignedInteger(6), .unsignedInteger(stream), .unsignedInteger(link.number)]
             }
         return CBOR.array(items).encoded()
     }
@@ -95,32 +99,37 @@ extension HTTPProcessCommand {
     }
 }
 
-extension HTTPProcessReport {
+extension HTTPProcessToSidecarMessage {
     var encoded: [UInt8] {
         let items: [CBOR] =
             switch self {
             case .started(let version, let process):
-                [.number(1), .unsigned(version), .unsignedBitPattern(of: process)]
-            case .failed(let reason): [.number(2), .text(reason)]
+                [.unsignedInteger(1), .unsigned(version), .unsignedBitPattern(of: process)]
+            case .failed(let reason): [.unsignedInteger(2), .text(reason)]
             case .counted(let grant, let rule, let counts):
                 [
-                    .number(3), .number(grant), .text(rule), .array(counts.outcomes.map(CBOR.unsigned)),
+                    .unsignedInteger(3), .unsignedInteger(grant), .text(rule),
+                    .array(counts.outcomes.map(CBOR.unsigned)),
                     .array(counts.buckets.map(CBOR.unsigned)), .unsigned(counts.microseconds),
                 ]
             case .refused(let origin, let request, let refusal, let isEnforced):
-                [.number(4), origin.item, .text(request), .text(refusal.rule), .bool(isEnforced)]
-            case .revoked(let id): [.number(5), id.item]
-            case .synced(let backlog): [.number(6), .number(backlog)]
+                [.unsignedInteger(4), origin.item, .text(request), .text(refusal.rule), .bool(isEnforced)]
+            case .revoked(let id): [.unsignedInteger(5), id.item]
+            case .synced(let backlog): [.unsignedInteger(6), .unsignedInteger(backlog)]
             case .open(let stream, let connection, let preferred):
                 [
-                    .number(7), .number(stream), .number(connection),
+                    .unsignedInteger(7), .unsignedInteger(stream), .unsignedInteger(connection),
                     preferred.map { .unsigned($0.number) } ?? .null,
                 ]
-            case .summary(let summary, let route): [.number(8), summary.item, .number(route)]
-            case .retried(let count): [.number(9), .unsigned(count)]
-            case .released(let connection): [.number(10), .number(connection)]
+            case .summary(let summary, let route):
+                [.unsignedInteger(8), summary.item, .unsignedInteger(route)]
+            case .retried(let count): [.unsignedInteger(9), .unsigned(count)]
+            case .released(let connection): [.unsignedInteger(10), .unsignedInteger(connection)]
             case .expired(let connection, let request, let reason):
-                [.number(11), connection.map { .number($0) } ?? .null, .text(request), .text(reason)]
+                [
+                    .unsignedInteger(11), connection.map { .unsignedInteger($0) } ?? .null, .text(request),
+                    .text(reason),
+                ]
             }
         return CBOR.array(items).encoded()
     }
@@ -142,14 +151,14 @@ extension HTTPProcessReport {
         case 4:
             self = try .refused(
                 HTTPConnectionOrigin(fields.item(0)), request: fields.text(1, maximum: maximum),
-                RequestRefusal(rule: fields.text(2, maximum: maximum)), isEnforced: fields.bool(3))
+                RequestRefusalReason(rule: fields.text(2, maximum: maximum)), isEnforced: fields.bool(3))
         case 5: self = try .revoked(HTTPConnectionID(fields.item(0)))
         case 6: self = try .synced(backlog: fields.integer(0))
         case 7:
             self = try .open(
                 fields.integer(0), connection: fields.integer(1),
                 preferred: fields[2]?.asUnsigned.map(LinkID.init))
-        case 8: self = try .summary(RequestSummary(fields.item(0)), route: fields.integer(1))
+        case 8: self = try .summary(InstanceRequestStatistics(fields.item(0)), route: fields.integer(1))
         case 9: self = try .retried(fields.unsigned(0))
         case 10: self = try .released(fields.integer(0))
         case 11:
@@ -163,7 +172,7 @@ extension HTTPProcessReport {
 }
 
 extension CBOR {
-    fileprivate static func number(_ value: some BinaryInteger) -> CBOR { .unsigned(UInt64(value)) }
+    fileprivate static func unsignedInteger(_ value: some BinaryInteger) -> CBOR { .unsigned(UInt64(value)) }
 }
 
 extension HTTPRequestPermissions {

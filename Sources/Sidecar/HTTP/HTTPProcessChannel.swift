@@ -6,7 +6,7 @@ import Transport
 protocol HTTPChannelDelegate: AnyObject {
     func receive(_ frame: HTTPProcessFrame) throws
     /// Called after all frames from one read have been passed to `receive`.
-    func receiveComplete()
+    func didReceiveFrameBatch()
     /// Called once, when the other end has closed or `receive` has thrown.
     func channelEnded()
 }
@@ -58,9 +58,10 @@ final class HTTPProcessChannel: HTTPFrameSink, SocketHandler, LoopIterationEndHa
         output.readWithUnsafeReadableBytes { [socket] in
             max(
                 0,
-                Glibc.send(socket, $0.baseAddress, $0.count, SocketEventDispatcher.sendFlags(isLast: false)))
+                Glibc.send(
+                    socket, $0.baseAddress, $0.count, SocketEventDispatcher.sendFlags(finFollows: false)))
         }
-        output.compact(keeping: 1 << 20)
+        output.discardReadBytesAndShrink(maximumIdleCapacity: 1 << 20)
         guard wantsRoom != (output.readableBytes > 0) else { return }
         wantsRoom.toggle()
         events.changeEvents(
@@ -78,7 +79,7 @@ final class HTTPProcessChannel: HTTPFrameSink, SocketHandler, LoopIterationEndHa
             isOpen = count > 0 || count < 0 && (errno == EAGAIN || errno == EINTR)
             return max(0, count)
         }
-        events.recordBytesRead(count)
+        events.countBytesForBusyPolling(count)
         do {
             try input.readWithUnsafeReadableBytes { [delegate] bytes in
                 var rest: UnsafeRawBufferPointer = bytes
@@ -86,8 +87,8 @@ final class HTTPProcessChannel: HTTPFrameSink, SocketHandler, LoopIterationEndHa
                 return bytes.count - rest.count
             }
         } catch { isOpen = false }
-        input.compact(keeping: 1 << 20)
-        delegate.receiveComplete()
+        input.discardReadBytesAndShrink(maximumIdleCapacity: 1 << 20)
+        delegate.didReceiveFrameBatch()
         guard !isOpen else { return }
         close()
         delegate.channelEnded()
@@ -95,8 +96,8 @@ final class HTTPProcessChannel: HTTPFrameSink, SocketHandler, LoopIterationEndHa
 
     /// Releases unused buffer memory.
     func releaseUnusedBuffers() {
-        input.compact()
-        output.compact()
+        input.discardReadBytesAndShrink()
+        output.discardReadBytesAndShrink()
     }
 
     private func close() {

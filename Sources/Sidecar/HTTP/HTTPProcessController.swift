@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//       as callee:   flow ◀──▶ mesh-sidecar http ◀──▶ socket to the program                 (`InspectedHTTPPorts`)
+//       as callee:   flow ◀──▶ mesh-sidecar http ◀──▶ socket to the program                 (`HTTPInspectionRouter`)
 //       as caller:   the program's socket ◀──▶ mesh-sidecar http ◀──▶ flows to instances    (`LoadBalancedConnections`)
 //
 //   The sidecar owns all sockets, and passes their data to the process as streams on one channel. So authorization, revocation
@@ -20,17 +20,17 @@ import Workloads
 
 final class HTTPProcessController: HTTPChannelDelegate {
     /// The inspection of the workload's own HTTP ports, or nil if it serves none.
-    private(set) var ports: InspectedHTTPPorts?
+    private(set) var ports: HTTPInspectionRouter?
     private(set) lazy var balanced = LoadBalancedConnections(driver, self)
     /// The streams to the HTTP process, or nil while no process is running.
-    private(set) var link: HTTPProcessLink?
+    private(set) var link: HTTPProcessStreamMultiplexer?
     /// The PID of the HTTP process, or nil until it has entered its sandbox.
     private(set) var processID: pid_t?
     private(set) var restarts: Int = 0
     private(set) var retries: UInt64 = 0
     private(set) var expiredCount: UInt64 = 0
 
-    private let driver: Driver
+    private let driver: SidecarDriver
     private var channel: HTTPProcessChannel?
     /// The completion handlers of pending `sync` calls, keyed by sequence number.
     private var waiting: [Int: (Int?) -> Void] = [:]
@@ -42,9 +42,9 @@ final class HTTPProcessController: HTTPChannelDelegate {
     /// How long outbound connections wait for the HTTP process to start before they proceed without it.
     private static let startTimeout: MonotonicTime.Duration = .seconds(3)
 
-    init(_ driver: Driver) {
+    init(_ driver: SidecarDriver) {
         self.driver = driver
-        if !driver.core.configuration.httpPorts.isEmpty { ports = InspectedHTTPPorts(driver, self) }
+        if !driver.core.configuration.httpPorts.isEmpty { ports = HTTPInspectionRouter(driver, self) }
     }
 
     // MARK: Process lifecycle
@@ -57,7 +57,7 @@ final class HTTPProcessController: HTTPChannelDelegate {
             guard let (own, theirs) = Socket.pair(isBlocking: true) else { throw SystemError("socketpair") }
             defer { close(theirs) }
             channel = try HTTPProcessChannel(own, events: driver.socketEvents, delegate: self)
-            link = channel.map { HTTPProcessLink($0) }
+            link = channel.map { HTTPProcessStreamMultiplexer($0) }
             driver.launcher.send(.startHTTP, [theirs, STDERR_FILENO])
         } catch {
             failure = "\(error)"
@@ -75,9 +75,9 @@ final class HTTPProcessController: HTTPChannelDelegate {
         channel = nil
         driver.reportBalancerState(hadStarted ? .stopped : .unavailable)
         link.take()?.close()
-        ports?.forgetGrants()
+        ports?.clearSentRequestPermissions()
         balanced.releaseAllConnections()
-        while syncsAnswered < syncsSent { completeOldestSync(backlog: 0) }
+        while syncsAnswered < syncsSent { completeOldestSyncRequest(backlog: 0) }
         guard !driver.isShuttingDown else { return }
         restarts += 1
         let reason: String = failure.take().map { ": \($0)" } ?? ""
@@ -104,20 +104,20 @@ final class HTTPProcessController: HTTPChannelDelegate {
 
     func receive(_ frame: HTTPProcessFrame) throws {
         if case .message(let bytes) = frame {
-            try handle(HTTPProcessReport(bytes))
+            try handle(HTTPProcessToSidecarMessage(bytes))
         } else {
             link?.receive(frame)
         }
     }
 
-    func receiveComplete() { link?.receiveComplete() }
+    func didReceiveFrameBatch() { link?.finishReceivedBatch() }
 
-    private func handle(_ report: HTTPProcessReport) throws(HTTPProcessFrame.MalformedFrameError) {
+    private func handle(_ report: HTTPProcessToSidecarMessage) throws(HTTPProcessFrame.MalformedFrameError) {
         switch report {
-        case .started(HTTPProcessReport.version, let process):
+        case .started(HTTPProcessToSidecarMessage.version, let process):
             processID = process
             driver.reportBalancerState(.running)
-            driver.becomeReadyIfPossible()
+            driver.reportReadyIfStartupComplete()
         case .started:
             let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
             failure = problem
@@ -126,24 +126,26 @@ final class HTTPProcessController: HTTPChannelDelegate {
             driver.logErrorAndFailStartup(problem)
             exit(1)
         case .failed(let reason): failure = reason
-        case .counted(let grant, let rule, let counts): try ports?.add(counts, grant: grant, rule: rule)
+        case .counted(let grant, let rule, let counts):
+            try ports?.addRequestCounts(counts, permissionsIndex: grant, rule: rule)
         case .refused(let origin, let request, let refusal, let isEnforced):
-            try ports?.record(refusal, of: request, from: origin, isEnforced: isEnforced)
-        case .revoked(.flow(let number)): driver.submit(.requestRevoked(FlowHandle(number: number)))
+            try ports?.recordRefusedRequest(refusal, request: request, from: origin, isEnforced: isEnforced)
+        case .revoked(.flow(let number)): driver.submitToCore(.requestRevoked(FlowHandle(number: number)))
         case .revoked(.published(let number)): driver.ports.portProxy?.revokeConnection(number: number)
         case .synced(let backlog):
             guard syncsAnswered < syncsSent else { throw HTTPProcessFrame.MalformedFrameError() }
-            completeOldestSync(backlog: Int(backlog))
+            completeOldestSyncRequest(backlog: Int(backlog))
         case .open(let stream, let connection, let preferred):
-            try balanced.openUpstream(
-                StreamID(number: stream), for: StreamID(number: connection), preferred: preferred)
-        case .released(let connection): balanced.handleStreamRelease(StreamID(number: connection))
-        case .summary(let summary, let route): driver.submit(.balancing(.summary(summary, route: route)))
+            try balanced.openFlowToCallee(
+                StreamID(number: stream), for: StreamID(number: connection), preferredSession: preferred)
+        case .released(let connection): balanced.handleReleaseByHTTPProcess(StreamID(number: connection))
+        case .summary(let summary, let route):
+            driver.submitToCore(.balancing(.summary(summary, route: route)))
         case .retried(let count): retries &+= count
         case .expired(let connection, let request, let reason):
             expiredCount += 1
             if let connection {
-                balanced.recordRequestTimeout(of: request, reason, on: StreamID(number: connection))
+                balanced.reportRequestTimeout(of: request, reason: reason, on: StreamID(number: connection))
             }
         }
     }
@@ -154,7 +156,7 @@ final class HTTPProcessController: HTTPChannelDelegate {
     ///
     /// `completion` receives the backlog: the number of the program's bytes that the HTTP process still holds. The backlog is 0
     /// unless `measuresBacklog` is set, and nil if the HTTP process doesn't respond in time.
-    func synchronizeWithProcess(measuresBacklog: Bool = false, _ completion: @escaping (Int?) -> Void) {
+    func waitForProcessToCatchUp(measuresBacklog: Bool = false, _ completion: @escaping (Int?) -> Void) {
         guard processID != nil else { return completion(0) }
         let position: Int = syncsSent
         syncsSent += 1
@@ -165,7 +167,7 @@ final class HTTPProcessController: HTTPChannelDelegate {
         }
     }
 
-    private func completeOldestSync(backlog: Int) {
+    private func completeOldestSyncRequest(backlog: Int) {
         syncsAnswered += 1
         waiting.removeValue(forKey: syncsAnswered - 1)?(backlog)
     }

@@ -8,7 +8,7 @@ import SidecarProtocol
 /// Each stream represents one connection, and closes after a reset or after an end frame in both directions. Streams opened by
 /// the sidecar have odd IDs.
 enum HTTPProcessFrame {
-    /// An encoded `HTTPProcessCommand` or `HTTPProcessReport`.
+    /// An encoded `HTTPProcessCommand` or `HTTPProcessToSidecarMessage`.
     case message([UInt8])
     /// Stream data. The buffer is valid only during the call that receives the frame.
     case data(UInt32, UnsafeRawBufferPointer)
@@ -80,7 +80,7 @@ protocol HTTPFrameSink: AnyObject {
 
 extension ByteBuffer {
     /// Discards the bytes that have been read. An empty buffer also releases excess capacity, because most connections are idle.
-    mutating func compact(keeping capacityMaximum: Int = 4_096) {
+    mutating func discardReadBytesAndShrink(maximumIdleCapacity capacityMaximum: Int = 4_096) {
         if readableBytes > 0 {
             if readerIndex > readableBytes { discardReadBytes() }
         } else if capacity > capacityMaximum {

@@ -9,13 +9,13 @@ import Workloads
 /// Hands the program's outbound HTTP connections to the HTTP process, which load-balances their requests. Also opens flows to the
 /// callee's instances when the HTTP process asks for them.
 final class LoadBalancedConnections {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private unowned let service: HTTPProcessController
-    private var streams: [FlowHandle: (id: StreamID, link: HTTPProcessLink)] = [:]
+    private var streams: [FlowHandle: (id: StreamID, link: HTTPProcessStreamMultiplexer)] = [:]
     private var handles: [StreamID: FlowHandle] = [:]
     private var records = TokenBucket(burst: Limits.requestRecordsMaximum, perSecond: 10)
 
-    init(_ driver: Driver, _ service: HTTPProcessController) {
+    init(_ driver: SidecarDriver, _ service: HTTPProcessController) {
         self.driver = driver
         self.service = service
     }
@@ -36,7 +36,7 @@ final class LoadBalancedConnections {
         }
     }
 
-    func openUpstream(_ stream: StreamID, for connection: StreamID, preferred: LinkID?)
+    func openFlowToCallee(_ stream: StreamID, for connection: StreamID, preferredSession preferred: LinkID?)
         throws(HTTPProcessFrame
         .MalformedFrameError)
     {
@@ -44,44 +44,45 @@ final class LoadBalancedConnections {
             throw HTTPProcessFrame.MalformedFrameError()
         }
         let router: FlowRouter = driver.router
-        let flow = HTTPProcessFlow(
+        let flow = HTTPProcessBackedFlow(
             stream, of: link, handle: router.nextFlowHandle(), owner: router, events: driver.socketEvents)
         guard let parent = handles[connection], router.flows.count < Limits.flowsMaximum else {
-            return flow.cut(.limit)
+            return flow.cut(reason: .limit)
         }
-        router.insertUpstreamFlow(flow)
-        driver.submit(.balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
+        router.insertLoadBalancedFlow(flow)
+        driver.submitToCore(
+            .balancing(.upstreamRequested(flow.handle, connection: parent, preferred: preferred)))
     }
 
-    func recordRequestTimeout(of request: String, _ reason: String, on connection: StreamID) {
+    func reportRequestTimeout(of request: String, reason: String, on connection: StreamID) {
         guard let id = handles[connection], records.tryTakeToken(at: .current()) else { return }
-        driver.submit(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
+        driver.submitToCore(.balancing(.requestExpired(connection: id, request: request, reason: reason)))
     }
 
-    func contains(_ id: FlowHandle) -> Bool { streams[id] != nil }
+    func isLoadBalanced(_ id: FlowHandle) -> Bool { streams[id] != nil }
 
     /// Tells the core that a connection has ended, once the HTTP process releases it. The core keeps the connection until then,
     /// because its last request may still need a flow to the callee after the socket has closed.
-    func handleStreamRelease(_ stream: StreamID) {
-        if let id = handles.removeValue(forKey: stream) { driver.submit(.flowEnded(id, .finished)) }
+    func handleReleaseByHTTPProcess(_ stream: StreamID) {
+        if let id = handles.removeValue(forKey: stream) { driver.submitToCore(.flowEnded(id, .finished)) }
     }
 
-    func releaseAllConnections() { handles.keys.sorted().forEach(handleStreamRelease) }
+    func releaseAllConnections() { handles.keys.sorted().forEach(handleReleaseByHTTPProcess) }
 
     /// Detaches a load-balanced connection from the HTTP process. Returns false if `id` isn't such a connection.
-    @discardableResult func detach(_ id: FlowHandle, _ reason: CloseReason) -> Bool {
+    @discardableResult func detachFromHTTPProcess(_ id: FlowHandle, reason: CloseReason) -> Bool {
         guard let stream = streams.removeValue(forKey: id) else { return false }
         stream.link.resetStream(stream.id, reason)
         return true
     }
 }
 
-extension Driver {
+extension SidecarDriver {
     /// Reports the HTTP load balancer's state to the core, if balancing is possible. Launchers of earlier releases can't start
     /// the HTTP process. With `--beside` or `mesh forward`, the namespaces that sandbox it may be unavailable.
     func reportBalancerState(_ state: SidecarCore.BalancerState) {
         guard launcher.protocolLevel >= LaunchProtocolVersion.balancing, !isGateway || workload == .gateway
         else { return }
-        submit(.balancing(.state(state)))
+        submitToCore(.balancing(.state(state)))
     }
 }

@@ -12,7 +12,7 @@ import Workloads
 /// `@unchecked Sendable`: the listener is used only under `lock`.
 final class LoopbackSocketPairFactory: @unchecked Sendable {
     let endpoint: Endpoint
-    private let sockets: NamespaceThread
+    private let sockets: NamespaceSocketThreads
     private let kind: SocketKind
     private let listener: Int32
     private let lock = ThreadLock()
@@ -20,10 +20,10 @@ final class LoopbackSocketPairFactory: @unchecked Sendable {
     /// The socket buffer size. The buffers are small, because response data in them can't be recalled if the rules change.
     private static let bufferBytes: Int32 = 128 << 10
 
-    init(sockets: NamespaceThread, kind: SocketKind) throws(SystemError) {
+    init(sockets: NamespaceSocketThreads, kind: SocketKind) throws(SystemError) {
         self.sockets = sockets
         self.kind = kind
-        let listener: Int32 = try sockets.takeSocket(kind)
+        let listener: Int32 = try sockets.takePooledSocket(kind)
         self.listener = listener
         // Accepted sockets inherit these options. SO_REUSEPORT is off because with `slirp` the program shares this namespace, and
         // must not bind the port.
@@ -48,7 +48,7 @@ final class LoopbackSocketPairFactory: @unchecked Sendable {
 
     /// Returns a new pair of non-blocking sockets that reset on close, or nil if descriptors or ports are exhausted.
     func makeSocketPair() -> (caller: Int32, inspected: Int32)? {
-        guard let socket = try? sockets.takeSocket(kind) else { return nil }
+        guard let socket = try? sockets.takePooledSocket(kind) else { return nil }
         Self.configureSocket(socket)
         guard let accepted = lock.withLock({ connectAndAccept(socket) }) else {
             close(socket)

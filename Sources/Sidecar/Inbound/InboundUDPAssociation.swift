@@ -18,11 +18,11 @@ import Transport
 /// it, or a refusal comes later, the association is closed and the peer's workload is notified.
 final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     let handle: FlowHandle
-    private var routes: ArraySlice<WorkloadRoute>
+    private var routes: ArraySlice<WorkloadDialRoute>
     /// A closure that returns the fallback routes to try when `routes` is empty. Nil once its result has been moved into `routes`.
-    private var restOfRoutes: (() -> [WorkloadRoute])?
+    private var restOfRoutes: (() -> [WorkloadDialRoute])?
     private let events: SocketEventDispatcher
-    private let sockets: NamespaceThread
+    private let sockets: NamespaceSocketThreads
     private unowned let callerPorts: UDPSourcePortTable
     private unowned let owner: any UDPAssociationOwner
 
@@ -38,7 +38,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     /// The workload port to which the peer's datagrams are sent. Nil if the peer has switched to another port from which the
     /// workload hasn't replied.
     private var target: UInt16?
-    private var link: (any StreamLink)?
+    private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
     /// The datagrams to resend if the current route refuses them. Nil once the workload has replied.
     private var unanswered: [ByteBuffer]? = []
@@ -46,8 +46,8 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     private var isOver = false
 
     init(
-        _ handle: FlowHandle, routes: WorkloadRoutes, events: SocketEventDispatcher,
-        sockets: NamespaceThread, callerPorts: UDPSourcePortTable, owner: any UDPAssociationOwner
+        _ handle: FlowHandle, routes: WorkloadDialRoutes, events: SocketEventDispatcher,
+        sockets: NamespaceSocketThreads, callerPorts: UDPSourcePortTable, owner: any UDPAssociationOwner
     ) {
         self.handle = handle
         self.routes = routes.first[...]
@@ -59,7 +59,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     }
 
     /// Opens a socket for the next route. Returns false if no route is left.
-    func openNextRoute() throws(SystemError) -> Bool {
+    func openSocketForNextRoute() throws(SystemError) -> Bool {
         if routes.isEmpty, let rest = restOfRoutes {
             routes = rest()[...]
             restOfRoutes = nil
@@ -68,7 +68,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
         guard let route = routes.popFirst() else { return false }
         var kind = route.kind
         kind.use = .datagrams
-        let socket = try sockets.takeSocket(kind)
+        let socket = try sockets.takePooledSocket(kind)
         let shares =
             kind.location == .mesh && !callerPorts.hasAssociation(from: route.source, to: route.destination)
         if shares { Socket.set(.reuseAddress, on: socket) }
@@ -124,7 +124,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
         close(socket.descriptor)
     }
 
-    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         self.link = link
         self.stream = stream
     }
@@ -159,7 +159,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
 
     /// Handles a port-unreachable error: retries on the next route if the workload hasn't replied yet, or else closes the association.
     private func handlePortUnreachable() {
-        guard let again = unanswered, (try? openNextRoute()) == true else {
+        guard let again = unanswered, (try? openSocketForNextRoute()) == true else {
             link?.resetStream(stream, .workloadRefused)
             return end(.workloadRefused)
         }
@@ -205,7 +205,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
 
     // MARK: Closing
 
-    func cut(_ reason: CloseReason) {
+    func cut(reason: CloseReason) {
         isOver = true
         closeSocket()
         link = nil
@@ -219,7 +219,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
 
     private func end(_ reason: CloseReason) {
         guard !isOver else { return }
-        cut(reason)
+        cut(reason: reason)
         owner.flowEnded(self, reason)
     }
 }

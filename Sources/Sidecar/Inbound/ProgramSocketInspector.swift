@@ -10,7 +10,7 @@ import Workloads
 
 /// Queries the kernel for the program's listeners and connections.
 final class ProgramSocketInspector {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private lazy var ownPorts = SelfConnectionRelay(sockets: driver.sockets, events: driver.socketEvents)
     /// The sock_diag socket, created on first use.
     private var cachedDiagSocket: Int32?
@@ -18,7 +18,7 @@ final class ProgramSocketInspector {
     /// Until this deadline, deliveries to a port that has never been open are retried.
     private(set) var startupDeadline = NIODeadline.distantFuture
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Reports the program's listening ports to the core, if the config enables port detection. Does nothing before the program
     /// has started or after it has exited.
@@ -32,7 +32,7 @@ final class ProgramSocketInspector {
             let twin = driver.core.ownAddress.flatMap { driver.core.ipv6Equivalent(of: $0) }
             let found = try listeningSockets(includingUDP: driver.core.configuration.discoversUDPPorts)
                 .compactMap {
-                    (listener: mesh_listener) -> ProgramListener? in
+                    (listener: mesh_listener) -> ProgramListeningSocket? in
                     let isLocal = listener.is_loopback != 0
                     // Skip UDP sockets that peers can't reach, such as the sockets with which this sidecar delivers datagrams.
                     guard let kind = FlowProtocol(rawValue: listener.protocol),
@@ -41,11 +41,11 @@ final class ProgramSocketInspector {
                                 ipv4Address: own, ipv6Address: twin),
                         !isLocal || listener.is_connected == 0
                     else { return nil }
-                    return ProgramListener(
+                    return ProgramListeningSocket(
                         ServicePort(listener.port, kind), isLocal: isLocal,
                         isConnected: listener.is_connected != 0)
                 }
-            driver.submit(.listens(found))
+            driver.submitToCore(.listens(found))
         } catch {
             driver.logger.error("cannot detect the program's ports: \(error); list them in serves")
         }
@@ -67,7 +67,7 @@ final class ProgramSocketInspector {
 
     private func diagSocket() throws(SystemError) -> Int32 {
         if let cachedDiagSocket { return cachedDiagSocket }
-        let socket = try driver.sockets.takeSocket(.diagnosis)
+        let socket = try driver.sockets.takePooledSocket(.diagnosis)
         cachedDiagSocket = socket
         return socket
     }
@@ -82,24 +82,24 @@ final class ProgramSocketInspector {
 
     /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's socket table, because
     /// the program can't tell a test connection from a real one, and may accept only one.
-    func reportPortState(_ port: ServicePort) {
-        driver.submit(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
+    func reportWhetherPortIsOpen(_ port: ServicePort) {
+        driver.submitToCore(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
 
-    func reportServedPortStates() {
+    func reportWhetherServedPortsAreOpen() {
         for port in driver.core.configuration.listedServedPorts.sorted() where port.protocol == .tcp {
-            reportPortState(port)
+            reportWhetherPortIsOpen(port)
         }
     }
 
     /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
-    func startBesideModeTimeout() {
+    func startStartupTimeoutInBesideMode() {
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
-        reportServedPortStates()
+        reportWhetherServedPortsAreOpen()
     }
 
     /// Returns the served ports that other machines can reach without going through a `--beside` sidecar, or nil if that is unknown.
-    func unprotectedPorts() -> [ServicePort]? {
+    func portsReachableWithoutSidecar() -> [ServicePort]? {
         guard let listening = try? listeningSockets(includingUDP: true) else { return nil }
         let configuration: WorkloadConfiguration = driver.core.configuration
         return configuration.listedServedPorts.map(configuration.programListeningPort).filter { port in
@@ -124,7 +124,7 @@ final class ProgramSocketInspector {
         }
     }
 
-    func acceptsDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
+    func hasSocketForDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
         guard let socket = try? diagSocket() else { return false }
         var datagram = mesh_connection(
             source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
@@ -135,7 +135,7 @@ final class ProgramSocketInspector {
 
     /// Handles a connection from the program to the workload's own address. The program can reach its served port the way peers
     /// do, even if it listens only on 127.0.0.1, or `serves` maps that port to another.
-    func handleConnectionToSelf(_ dialled: Endpoint) {
+    func relayConnectionToOwnPort(at dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
         reportListeningPorts()
         let isPublished = driver.core.configuration.publish.contains {
@@ -145,8 +145,8 @@ final class ProgramSocketInspector {
             isListening(for: port) == true
         else { return }
         do {
-            try ownPorts.expectConnection(
-                at: dialled, leadingTo: driver.core.localDestination(of: port).port,
+            try ownPorts.listenForOneConnection(
+                at: dialled, relayingTo: driver.core.localDestination(of: port).port,
                 isHTTP: driver.core.configuration.isHTTP(port))
         } catch {
             driver.logger.warning(
@@ -154,14 +154,14 @@ final class ProgramSocketInspector {
         }
     }
 
-    func handleStart(of process: Int32) {
+    func handleProgramStart(processID process: Int32) {
         processID = process
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
         reportListeningPorts()
     }
 
     /// Returns the number of bytes still queued in the exited program's sockets, or nil if the kernel can't be queried.
-    func bytesInClosedSockets() -> Int? {
+    func queuedByteCountAfterProgramExit() -> Int? {
         guard let socket = try? diagSocket() else { return nil }
         return Int(clamping: mesh_closing_bytes(socket))
     }

@@ -26,14 +26,14 @@ final class SelfConnectionRelay {
         func handleEvents(_ events: UInt32) { accept() }
     }
 
-    private let sockets: NamespaceThread
+    private let sockets: NamespaceSocketThreads
     private let events: SocketEventDispatcher
     private var listeners: [Endpoint: Listener] = [:]
 
     /// How long to wait for an expected connection before assuming that it was abandoned.
     private static let timeout = TimeAmount.seconds(2)
 
-    init(sockets: NamespaceThread, events: SocketEventDispatcher) {
+    init(sockets: NamespaceSocketThreads, events: SocketEventDispatcher) {
         self.sockets = sockets
         self.events = events
     }
@@ -41,7 +41,9 @@ final class SelfConnectionRelay {
     func listens(at endpoint: Endpoint) -> Bool { listeners[endpoint] != nil }
 
     /// Opens a listener at `endpoint` for one more connection, which will be relayed to the program's `port`.
-    func expectConnection(at endpoint: Endpoint, leadingTo port: UInt16, isHTTP: Bool) throws(SystemError) {
+    func listenForOneConnection(at endpoint: Endpoint, relayingTo port: UInt16, isHTTP: Bool)
+        throws(SystemError)
+    {
         let listener: Listener
         if let open = listeners[endpoint] {
             listener = open
@@ -61,7 +63,7 @@ final class SelfConnectionRelay {
     }
 
     private func openListener(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
-        let listener = Listener(try sockets.takeSocket(SocketKind(location: .workload, use: .marked)))
+        let listener = Listener(try sockets.takePooledSocket(SocketKind(location: .workload, use: .marked)))
         guard Socket.bind(listener.socket, to: endpoint) == 0,
             Socket.listen(listener.socket, backlog: 1_024) == 0,
             events.watchLevelTriggered(SocketEventDispatcher.input, of: listener.socket, for: listener)
@@ -108,9 +110,9 @@ final class SelfConnectionRelay {
         }
         let addresses = (port == own.port ? [] : [own.address]) + [IPAddress(v4: 0x7F00_0001)]
         let routes =
-            addresses.map { WorkloadRoute.viaWorkloadNamespace($0, from: source, to: port) }
-            + [.viaWorkloadNamespace(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)]
-        WorkloadConnector(routes: WorkloadRoutes(routes), loop: events.eventLoop, sockets: sockets) {
+            addresses.map { WorkloadDialRoute.viaWorkloadNamespace(to: $0, from: source, port: port) }
+            + [.viaWorkloadNamespace(to: .loopbackV6, from: Endpoint(.loopbackV6, 0), port: port)]
+        WorkloadConnector(routes: WorkloadDialRoutes(routes), loop: events.eventLoop, sockets: sockets) {
             [events] outcome in
             guard case .connected(let server) = outcome else { return Socket.abort(connection) }
             SelfConnection(server: server, events: events).start(client: connection)
@@ -130,10 +132,10 @@ private final class SelfConnection: SocketRelayDelegate {
 
     func start(client: Int32) {
         retained = self
-        relay.start(caller: client)
+        relay.startForwarding(callerSocket: client)
     }
 
-    func relay(admits count: Int, from side: SocketRelay.Side) -> Bool { true }
+    func relayShouldForward(byteCount count: Int, from side: SocketRelay.Side) -> Bool { true }
 
     func relayFinished() {
         relay.close(isReset: false)
@@ -141,7 +143,7 @@ private final class SelfConnection: SocketRelayDelegate {
     }
 
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
-        relay.detachRemainingData(of: side, error: error, isReset: true)?.start()
+        relay.stopAndHandOffRemainingData(of: side, error: error, isReset: true)?.start()
         relay.close(isReset: true)
         retained = nil
     }

@@ -21,9 +21,9 @@ final class WorkloadConnector {
     }
 
     private let loop: any EventLoop
-    private let sockets: NamespaceThread
-    private let allRoutes: WorkloadRoutes
-    private var routes: ArraySlice<WorkloadRoute>
+    private let sockets: NamespaceSocketThreads
+    private let allRoutes: WorkloadDialRoutes
+    private var routes: ArraySlice<WorkloadDialRoute>
     private var triedRest = false
     private var round = 0
     /// The time until which refusals are retried, because the program may still be starting.
@@ -38,7 +38,7 @@ final class WorkloadConnector {
 
     /// Creates a connection attempt. If all routes refuse the connection, they are retried until `retryDeadline`.
     init(
-        routes: WorkloadRoutes, loop: any EventLoop, sockets: NamespaceThread,
+        routes: WorkloadDialRoutes, loop: any EventLoop, sockets: NamespaceSocketThreads,
         retryDeadline: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (ConnectResult) -> Void
     ) {
         allRoutes = routes
@@ -54,26 +54,28 @@ final class WorkloadConnector {
         while let route = nextRoute() {
             do {
                 switch try attemptConnection(route) {
-                case .connected(let socket): return complete(.connected(socket))
+                case .connected(let socket): return callCompletionHandler(with: .connected(socket))
                 case .refused: continue
                 case .pending(let socket):
                     return scheduleRecheck(for: socket, route, delay: .microseconds(200))
                 case .unreachable where route.isOptional: continue
-                case .unreachable: return complete(.failed(.unreachable))
+                case .unreachable: return callCompletionHandler(with: .failed(.unreachable))
                 }
             } catch {
                 if route.isOptional, error.code == EAFNOSUPPORT { continue }
-                return complete(.failed(.limit))
+                return callCompletionHandler(with: .failed(.limit))
             }
         }
-        guard .now() < retryDeadline || !triedRest else { return complete(.failed(.workloadRefused)) }
+        guard .now() < retryDeadline || !triedRest else {
+            return callCompletionHandler(with: .failed(.workloadRefused))
+        }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        retry = loop.scheduleTask(in: refusalDelay) { bound.value.retryAllRoutes() }
+        retry = loop.scheduleTask(in: refusalDelay) { bound.value.restartFromFirstRoute() }
         quickRetries -= 1
         if quickRetries < 0 { refusalDelay = min(refusalDelay * 2, .milliseconds(100)) }
     }
 
-    private func retryAllRoutes() {
+    private func restartFromFirstRoute() {
         round += 1
         routes = allRoutes.first[...]
         triedRest = false
@@ -82,7 +84,7 @@ final class WorkloadConnector {
 
     /// Returns the next route to try. While the program is starting, fallback routes are tried only every eighth round, to leave
     /// more CPU time for the program.
-    private func nextRoute() -> WorkloadRoute? {
+    private func nextRoute() -> WorkloadDialRoute? {
         if let route = routes.popFirst() { return route }
         guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }
         triedRest = true
@@ -90,14 +92,14 @@ final class WorkloadConnector {
         return routes.popFirst()
     }
 
-    func cancel() {
+    func cancelConnectionAttempt() {
         completion = nil
         retry?.cancel()
         if pending >= 0 { Socket.abort(pending) }
         pending = -1
     }
 
-    private func complete(_ outcome: ConnectResult) {
+    private func callCompletionHandler(with outcome: ConnectResult) {
         let call = completion
         completion = nil
         call?(outcome)
@@ -113,7 +115,7 @@ final class WorkloadConnector {
     }
 
     /// Connects over `route`, from the peer's original source port if it is free, or else from any port.
-    private func attemptConnection(_ route: WorkloadRoute) throws(SystemError) -> AttemptResult {
+    private func attemptConnection(_ route: WorkloadDialRoute) throws(SystemError) -> AttemptResult {
         if route.source.port != 0 {
             let attempt = try attemptConnection(route, from: route.source)
             if let attempt { return attempt }
@@ -122,10 +124,10 @@ final class WorkloadConnector {
     }
 
     /// Connects over `route` from `source`. Returns nil if that source endpoint is unavailable.
-    private func attemptConnection(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError)
+    private func attemptConnection(_ route: WorkloadDialRoute, from source: Endpoint) throws(SystemError)
         -> AttemptResult?
     {
-        let socket = try sockets.takeSocket(route.kind)
+        let socket = try sockets.takePooledSocket(route.kind)
         Socket.setResetOnClose(socket)
         var code = Socket.bind(socket, to: source)
         if code == 0 {
@@ -144,16 +146,16 @@ final class WorkloadConnector {
         }
     }
 
-    private func scheduleRecheck(for socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
+    private func scheduleRecheck(for socket: Int32, _ route: WorkloadDialRoute, delay: TimeAmount) {
         pending = socket
         let bound = NIOLoopBound(self, eventLoop: loop)
         retry = loop.scheduleTask(in: delay) { bound.value.recheckConnection(socket, route, delay: delay) }
     }
 
-    private func recheckConnection(_ socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
+    private func recheckConnection(_ socket: Int32, _ route: WorkloadDialRoute, delay: TimeAmount) {
         pending = -1
         switch Socket.connect(socket, to: route.destination) {
-        case 0, EISCONN: complete(.connected(socket))
+        case 0, EISCONN: callCompletionHandler(with: .connected(socket))
         case EALREADY, EINPROGRESS:
             let next = min(delay.nanoseconds * 2, 50_000_000)
             scheduleRecheck(for: socket, route, delay: .nanoseconds(next))
@@ -162,7 +164,7 @@ final class WorkloadConnector {
             start()
         default:
             close(socket)
-            complete(.failed(.unreachable))
+            callCompletionHandler(with: .failed(.unreachable))
         }
     }
 }

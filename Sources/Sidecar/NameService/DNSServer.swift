@@ -41,7 +41,7 @@ final class DNSServer {
             }
         }
 
-        var origin: PendingDNSQueries<ReplyChannel>.Origin {
+        var origin: PendingDNSQueries<ReplyChannel>.ClientSource {
             switch self {
             case .datagram: .datagram(clientEndpoint)
             case .stream(let channel): .connection(ObjectIdentifier(channel))
@@ -60,13 +60,15 @@ final class DNSServer {
 
     /// Starts serving DNS at `endpoint`. Both the UDP and TCP sockets are ready when this returns.
     func open(_ listeners: RetainedListenerSockets, at endpoint: Endpoint) throws(SystemError) {
-        serve(
-            datagrams: try listeners.open(endpoint, .datagrams),
-            streams: try listeners.open(endpoint))
+        startServing(
+            udpSocket: try listeners.claimOrBindSocket(at: endpoint, purpose: .datagrams),
+            tcpListener: try listeners.claimOrBindSocket(at: endpoint))
     }
 
     /// Also serves DNS on the workload's loopback interface, unless the program needs port 53 itself.
-    func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
+    func listenOnLoopbackUnlessPortIsTaken(
+        _ configuration: WorkloadConfiguration, sockets: NamespaceSocketThreads
+    ) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
         // If a host program's `serves` has the wildcard `any`, assume that the program uses port 53. The program may be a name
         // server whose config doesn't list its port.
@@ -94,12 +96,12 @@ final class DNSServer {
             guard listen(streams, Int32(Limits.nameConnectionsMaximum)) == 0 else {
                 throw SystemError("listen(\(endpoint))")
             }
-            serve(datagrams: datagrams, streams: streams)
+            startServing(udpSocket: datagrams, tcpListener: streams)
             loopbackEndpoints.insert(endpoint)
         }
     }
 
-    private func serve(datagrams: Int32, streams: Int32) {
+    private func startServing(udpSocket datagrams: Int32, tcpListener streams: Int32) {
         let bound = NIOLoopBound(self, eventLoop: loop)
         DatagramBootstrap(group: loop)
             .channelInitializer { channel in
@@ -123,9 +125,9 @@ final class DNSServer {
     }
 
     private static func bind(
-        _ kind: SocketKind, _ endpoint: Endpoint, _ sockets: NamespaceThread
+        _ kind: SocketKind, _ endpoint: Endpoint, _ sockets: NamespaceSocketThreads
     ) throws(SystemError) -> Int32 {
-        let socket = try sockets.takeSocket(kind)
+        let socket = try sockets.takePooledSocket(kind)
         let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
             close(socket)
@@ -186,7 +188,7 @@ final class DNSServer {
 
     // MARK: Answers
 
-    func answer(_ query: DNSQueryID, _ answer: NameServiceAnswer) {
+    func respond(to query: DNSQueryID, withAnswer answer: NameServiceAnswer) {
         respondToWaitingClients(query) { question in
             switch answer {
             case .address(let address): question.answer(addresses: [address])
@@ -202,7 +204,7 @@ final class DNSServer {
     }
 
     /// Answers a query with the result from the host's name servers.
-    func answer(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
+    func respond(to query: DNSQueryID, withHostResolverResult records: HostResolver.RecordsResult) {
         respondToWaitingClients(query) { question in
             switch records {
             case .hostName(let name): question.answer(pointer: name)

@@ -6,13 +6,13 @@ import Workloads
 
 /// Merges identical DNS queries, so that a name whose server doesn't respond uses one entry however often resolvers retry.
 struct PendingDNSQueries<Reply> {
-    enum Origin: Hashable {
+    enum ClientSource: Hashable {
         case datagram(Endpoint?)
         case connection(ObjectIdentifier)
     }
 
     struct WaitingClient {
-        let origin: Origin
+        let origin: ClientSource
         let message: DNSQuestion
         let reply: Reply
     }
@@ -33,7 +33,7 @@ struct PendingDNSQueries<Reply> {
     private(set) var droppedCount: UInt64 = 0
 
     mutating func add(_ question: NameServiceQuery, for asker: WaitingClient) -> AddResult {
-        if askerCount >= Limits.nameAskersMaximum { evictOldestClients() }
+        if askerCount >= Limits.nameAskersMaximum { evictOldestClientsOfBusiestQuery() }
         if let id = ids[question] {
             if !isRetransmission(asker, ofAnyIn: entries[id]?.askers ?? []) {
                 entries[id]?.askers.append(asker)
@@ -65,7 +65,7 @@ struct PendingDNSQueries<Reply> {
 
     /// Removes the waiting clients of a closed connection. Their queries stay pending until answered, so that identical queries
     /// can still be merged with them.
-    mutating func removeClients(from origin: Origin) {
+    mutating func removeClients(from origin: ClientSource) {
         for (id, entry) in entries where entry.askers.contains(where: { $0.origin == origin }) {
             let rest: [WaitingClient] = entry.askers.filter { $0.origin != origin }
             askerCount -= entry.askers.count - rest.count
@@ -82,7 +82,7 @@ struct PendingDNSQueries<Reply> {
 
     /// Evicts the older half of the clients of the query that has the most. UDP clients give up without notice, and the oldest
     /// are the likeliest to have done so.
-    private mutating func evictOldestClients() {
+    private mutating func evictOldestClientsOfBusiestQuery() {
         guard let id = entries.max(by: { $0.value.askers.count < $1.value.askers.count })?.key else { return }
         let count: Int = (entries[id]?.askers.count ?? 0) / 2
         entries[id]?.askers.removeFirst(count)

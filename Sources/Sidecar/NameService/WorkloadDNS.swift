@@ -8,23 +8,23 @@ import Workloads
 
 /// Passes the workload's DNS queries to the core, and to the host's resolver if the core says so.
 final class WorkloadDNS {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private(set) lazy var server = DNSServer(loop: driver.loop) { [unowned self] query, question in
         guard driver.identity.credentials != nil else {
             return pendingQueries.append(.nameQuery(query, question))
         }
-        driver.submit(.nameQuery(query, question))
+        driver.submitToCore(.nameQuery(query, question))
     }
     private lazy var resolver = HostResolver(loop: driver.loop, runningMaximum: lookupsMaximum) {
         [unowned self] in
-        recordRefusedLookup()
+        recordLookupRefusedByLimit()
     }
     private var refusedLookupCount: UInt64 = 0
     private var nextWarning = MonotonicTime(nanoseconds: 0)
     /// Queries held until the first certificate arrives, because the core knows no callees before that.
     private var pendingQueries: [SidecarCore.Input] = []
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// The number of DNS queries that were refused or dropped because of any limit.
     var refusedCount: UInt64 { server.refusedCount + refusedLookupCount }
@@ -32,7 +32,7 @@ final class WorkloadDNS {
     /// The maximum number of concurrent lookups. Each opens up to three sockets, and flows need descriptors too.
     private var lookupsMaximum: Int { min(Limits.resolutionsMaximum, driver.counters.descriptorsMaximum / 4) }
 
-    private func recordRefusedLookup() {
+    private func recordLookupRefusedByLimit() {
         refusedLookupCount += 1
         let now = MonotonicTime.current()
         guard now >= nextWarning else { return }
@@ -44,9 +44,9 @@ final class WorkloadDNS {
             """)
     }
 
-    func lookUp(_ host: String) {
+    func lookUpWithHostResolver(_ host: String) {
         resolver.lookUp(host, usesSearchList: driver.core.usesSearchList(for: host)) { [unowned self] in
-            driver.submit(.lookedUp(host, $0))
+            driver.submitToCore(.lookedUp(host, $0))
         }
     }
 
@@ -58,14 +58,16 @@ final class WorkloadDNS {
             resolver.reverseLookUp(address, name: name, type: type, allowedScopes: scopes) { [unowned self] in
                 answerWithRecords(query, $0)
             }
-        default: server.answer(query, answer)
+        default: server.respond(to: query, withAnswer: answer)
         }
     }
 
     private func answerWithRecords(_ query: DNSQueryID, _ records: HostResolver.RecordsResult) {
-        server.answer(query, records)
-        driver.recordActivity()
+        server.respond(to: query, withHostResolverResult: records)
+        driver.scheduleIdleMemoryRelease()
     }
 
-    func flushPendingQueries() { for query in exchange(&pendingQueries, with: []) { driver.submit(query) } }
+    func flushPendingQueries() {
+        for query in exchange(&pendingQueries, with: []) { driver.submitToCore(query) }
+    }
 }

@@ -42,9 +42,9 @@ final class DatagramListener: ChannelInboundHandler {
     }
 
     /// Binds the socket. The kernel accepts datagrams for the endpoint as soon as this returns.
-    func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
+    func open(_ sockets: NamespaceSocketThreads, on loop: any EventLoop) throws(SystemError) {
         let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
-        let socket = try sockets.takeSocket(kind)
+        let socket = try sockets.takePooledSocket(kind)
         // Allow address reuse. If the peer also sends from this port, the socket that delivers its datagrams is bound to it too
         // (`UDPSourcePortTable`).
         Socket.set(.reuseAddress, on: socket)
@@ -53,10 +53,12 @@ final class DatagramListener: ChannelInboundHandler {
             Glibc.close(socket)
             throw SystemError("bind(\(endpoint), udp)", code: code)
         }
-        DatagramListener.serve(socket, self, on: loop)
+        DatagramListener.registerSocketWithNIO(socket, handler: self, on: loop)
     }
 
-    private static func serve(_ socket: Int32, _ handler: any ChannelInboundHandler, on loop: any EventLoop) {
+    private static func registerSocketWithNIO(
+        _ socket: Int32, handler: any ChannelInboundHandler, on loop: any EventLoop
+    ) {
         let bound = NIOLoopBound(handler, eventLoop: loop)
         DatagramBootstrap(group: loop)
             .channelInitializer { channel in
@@ -71,7 +73,7 @@ final class DatagramListener: ChannelInboundHandler {
             .whenFailure { _ in }
     }
 
-    /// Closes the socket immediately, so that the kernel answers new datagrams with "port unreachable". See also `closeAfterOpenAssociations()`.
+    /// Closes the socket immediately, so that the kernel answers new datagrams with "port unreachable". See also `closeWhenAssociationsEnd()`.
     func close() {
         isClosed = true
         context?.close(promise: nil)
@@ -79,15 +81,15 @@ final class DatagramListener: ChannelInboundHandler {
 
     /// Stops accepting new associations, and closes once the open ones have ended. The notice that a callee has left travels
     /// through the nodes, so it can arrive before the callee's last replies.
-    func closeAfterOpenAssociations() {
+    func closeWhenAssociationsEnd() {
         isServed = false
         draining.formUnion(associations.values.map(\.handle))
         associations = [:]
         silenced = [:]
-        removeIfUnused()
+        removeFromOwnerIfUnused()
     }
 
-    private func removeIfUnused() {
+    private func removeFromOwnerIfUnused() {
         if !isServed, !isClosed, guests.isEmpty, draining.isEmpty { owner.removeListener(self) }
     }
 
@@ -108,10 +110,12 @@ final class DatagramListener: ChannelInboundHandler {
 
     func handleDatagram(_ bytes: ByteBuffer, from source: Endpoint) {
         if let guest = guests[source] { return guest.send(bytes, to: endpoint.port) }
-        guard isServed else { return owner.holdUntilListenerExists(bytes, from: source, to: endpoint) }
+        guard isServed else {
+            return owner.holdDatagramForUnservedEndpoint(bytes, from: source, to: endpoint)
+        }
         guard !isTemporarilyDenied(source) else { return }
         if let association = associations[source] { return association.send(bytes, to: endpoint.port) }
-        let made = owner.makeAssociationIfAllowed {
+        let made = owner.addAssociationIfWithinLimits {
             OutboundUDPAssociation($0, from: source, on: self, owner: owner)
         }
         guard let association = made else { return }
@@ -146,13 +150,13 @@ final class DatagramListener: ChannelInboundHandler {
     fileprivate func removeCrossPortAssociation(_ guest: OutboundUDPAssociation, from source: Endpoint) {
         guard guests[source] === guest else { return }
         guests[source] = nil
-        removeIfUnused()
+        removeFromOwnerIfUnused()
     }
 
     fileprivate func handleAssociationEnd(
         _ flow: FlowHandle, from source: Endpoint, silencedUntil: MonotonicTime?
     ) {
-        guard draining.remove(flow) == nil else { return removeIfUnused() }
+        guard draining.remove(flow) == nil else { return removeFromOwnerIfUnused() }
         associations[source] = nil
         if let silencedUntil, silenced.count < Limits.associationsMaximum {
             silenced[source] = silencedUntil
@@ -171,16 +175,16 @@ final class DatagramListener: ChannelInboundHandler {
 }
 
 /// The owner of UDP associations.
-protocol UDPAssociationOwner: FlowOwner {
+protocol UDPAssociationOwner: FlowHandlerOwner {
     /// Creates and registers an association with `make`. Returns nil if a limit has been reached or the sidecar is stopping.
-    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
+    func addAssociationIfWithinLimits<Made: WorkloadFlowHandler>(_ make: (FlowHandle) -> Made) -> Made?
     func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
     /// Returns the listener for an endpoint from which a callee has replied, and creates the listener if needed. The workload may
     /// never have sent to that endpoint. Returns nil if no listener can be created.
-    func replyListener(at endpoint: Endpoint) -> DatagramListener?
+    func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
     /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.
-    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
+    func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
     /// Sends the workload an ICMP port unreachable error for its datagram from `source` to `destination`.
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
 }
@@ -193,7 +197,7 @@ final class OutboundUDPAssociation: UDPAssociation {
     /// need the listener after `owner` has dropped it.
     private let listener: DatagramListener
     private unowned let owner: any UDPAssociationOwner
-    private var link: (any StreamLink)?
+    private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
     private var held: [ByteBuffer] = []
     /// The listeners for the callee's other ports that have replied, keyed by port.
@@ -225,7 +229,7 @@ final class OutboundUDPAssociation: UDPAssociation {
         held.append(ByteBuffer(bytes: bytes.readableBytesView))
     }
 
-    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
@@ -248,14 +252,14 @@ final class OutboundUDPAssociation: UDPAssociation {
         }
         answering = others[port]
         guard answering == nil, others.count < Limits.answeringPortsMaximum,
-            let other = owner.replyListener(at: Endpoint(listener.endpoint.address, port))
+            let other = owner.findOrOpenListenerForReply(at: Endpoint(listener.endpoint.address, port))
         else { return }
         other.addCrossPortAssociation(self, from: source)
         others[port] = other
         answering = other
     }
 
-    func receivedBatchDidEnd() {
+    func flushReceivedPayload() {
         listener.flush()
         for other in others.values { other.flush() }
     }
@@ -264,12 +268,12 @@ final class OutboundUDPAssociation: UDPAssociation {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        end(reason)
+        closeAndNotifyOwner(reason)
     }
 
     func streamDidBecomeWritable() {}
 
-    func cut(_ reason: CloseReason) {
+    func cut(reason: CloseReason) {
         guard !isOver else { return }
         close(reason)
     }
@@ -277,10 +281,10 @@ final class OutboundUDPAssociation: UDPAssociation {
     func expire() {
         guard !isOver else { return }
         link?.resetStream(stream, .idle)
-        end(.idle)
+        closeAndNotifyOwner(.idle)
     }
 
-    private func end(_ reason: CloseReason) {
+    private func closeAndNotifyOwner(_ reason: CloseReason) {
         close(reason)
         owner.flowEnded(self, reason)
     }
@@ -288,8 +292,8 @@ final class OutboundUDPAssociation: UDPAssociation {
     /// Closes the association. After a denial, the source's datagrams are dropped for a second, because they would only be denied
     /// again.
     private func close(_ reason: CloseReason) {
-        // Flush explicitly, because the link doesn't call `receivedBatchDidEnd` if the last frame of a read closed the stream.
-        receivedBatchDidEnd()
+        // Flush explicitly, because the link doesn't call `flushReceivedPayload` if the last frame of a read closed the stream.
+        flushReceivedPayload()
         isOver = true
         link = nil
         held = []

@@ -10,7 +10,7 @@ import Workloads
 /// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A connection attempt that finds no listener is
 /// delayed while the callee is asked whether it serves that port.
 final class OutboundConnectInterceptor {
-    private let driver: Driver
+    private let driver: SidecarDriver
     private(set) lazy var meshListeners = RetainedListenerSockets(sockets: driver.sockets, loop: driver.loop)
     {
         [unowned self] in
@@ -18,7 +18,7 @@ final class OutboundConnectInterceptor {
     }
     private lazy var listeners = OutboundTCPListeners(events: driver.socketEvents, sockets: meshListeners) {
         [unowned self] in
-        driver.router.acceptOutbound($0, local: $1, remote: $2)
+        driver.router.acceptOutboundConnection($0, local: $1, remote: $2)
     }
     /// The closures that resume delayed connection attempts. Each closure runs after the callee has been asked whether it serves
     /// the port.
@@ -27,9 +27,9 @@ final class OutboundConnectInterceptor {
     /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
     private var kernelHoldsDials = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
-    func listen(_ address: IPAddress, _ port: ServicePort) {
+    func listenOnVirtualIP(_ address: IPAddress, port: ServicePort) {
         // A gateway has no workload network to listen in.
         guard let network = driver.network else { return }
         if Endpoint(address, port.port) == driver.range.stateEndpoint {
@@ -40,7 +40,7 @@ final class OutboundConnectInterceptor {
         do {
             switch port.protocol {
             case .tcp: try listeners.listen(Endpoint(address, port.port))
-            case .udp: try driver.datagrams.listen(Endpoint(address, port.port))
+            case .udp: try driver.datagrams.openListener(at: Endpoint(address, port.port))
             }
         } catch {
             driver.logger.error(
@@ -51,19 +51,19 @@ final class OutboundConnectInterceptor {
         }
     }
 
-    func stopListening(_ address: IPAddress, _ port: ServicePort) {
+    func stopListening(onVirtualIP address: IPAddress, port: ServicePort) {
         guard !driver.isGateway else { return }
         if driver.network?.datapath == .slirp { return driver.tap.removeListener(address, port) }
         switch port.protocol {
         case .tcp: listeners.stopListening(Endpoint(address, port.port))
-        case .udp: driver.datagrams.withdrawListener(at: Endpoint(address, port.port))
+        case .udp: driver.datagrams.closeListenerWhenUnused(at: Endpoint(address, port.port))
         }
     }
 
-    func enableKernelQueueing() { kernelHoldsDials = true }
+    func noteKernelQueuesConnectAttempts() { kernelHoldsDials = true }
 
     /// Stops accepting, and leaves the listeners open for the next sidecar.
-    func handOverListeners() {
+    func leaveListenersToNextSidecar() {
         meshListeners.leaveOpenForNextSidecar()
         listeners.stopAccepting()
     }
@@ -72,15 +72,15 @@ final class OutboundConnectInterceptor {
     ///
     /// - Parameter release: called when the query is over, or immediately if `Limits.heldDialsMaximum` is reached or the sidecar
     ///   is stopping. The closure must check whether a listener now exists.
-    func holdConnectAttempt(_ dial: RefusedConnection, release: @escaping () -> Void) {
+    func delayConnectWhileQueryingCallee(_ dial: RefusedConnection, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
         let id = HeldConnectionAttemptID(number: lastHeldDial)
         heldDials[id] = release
-        driver.submit(.dialHeld(id, dial))
+        driver.submitToCore(.dialHeld(id, dial))
     }
 
-    func releaseConnectAttempt(_ id: HeldConnectionAttemptID) { heldDials.removeValue(forKey: id)?() }
+    func resumeHeldConnectAttempt(_ id: HeldConnectionAttemptID) { heldDials.removeValue(forKey: id)?() }
 
     /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
     func handleQueuedConnectAttempts(_ dials: [QueuedPacket]) {
@@ -89,23 +89,25 @@ final class OutboundConnectInterceptor {
                 driver.launcher.send(.goOn(packet.number))
                 continue
             }
-            holdConnectAttempt(dial) { [unowned self] in driver.launcher.send(.goOn(packet.number)) }
+            delayConnectWhileQueryingCallee(dial) { [unowned self] in
+                driver.launcher.send(.goOn(packet.number))
+            }
         }
     }
 
     /// Passes or drops packets that the kernel has queued in the workload's network namespace. With both `veth` and `slirp`, the
     /// kernel queues pings, multicast, and connections to the workload's own address.
-    func filterQueuedPackets(_ packets: [QueuedPacket]) {
+    func passOrDropQueuedPackets(_ packets: [QueuedPacket]) {
         for packet in packets {
             var passes = true
             if let sent = OutgoingIPHeader(packet.bytes), sent.isICMP {
                 passes = driver.core.allowsPing(to: sent.destination)
-                driver.submit(.pinged(sent.destination))
+                driver.submitToCore(.pinged(sent.destination))
             } else if let dial = RefusedConnection(sent: packet.bytes) {
                 if dial.flowProtocol == .udp {
-                    driver.submit(.dialRefused(dial))
+                    driver.submitToCore(.dialRefused(dial))
                 } else {
-                    driver.program.handleConnectionToSelf(dial.destination)
+                    driver.program.relayConnectionToOwnPort(at: dial.destination)
                 }
             }
             driver.launcher.send(.verdict(packet.number, passes: passes))
@@ -116,8 +118,8 @@ final class OutboundConnectInterceptor {
     /// callee about the port, so that the program's retry can succeed.
     func handleRefusedConnectAttempts(_ dials: [RefusedConnection]) {
         for dial in dials {
-            driver.submit(.dialRefused(dial))
-            if !kernelHoldsDials { holdConnectAttempt(dial) {} }
+            driver.submitToCore(.dialRefused(dial))
+            if !kernelHoldsDials { delayConnectWhileQueryingCallee(dial) {} }
         }
     }
 }

@@ -27,7 +27,7 @@ final class OutboundTCPListeners {
     /// Starts listening at `endpoint`. The kernel accepts connections as soon as this returns.
     func listen(_ endpoint: Endpoint) throws(SystemError) {
         guard open[endpoint] == nil else { return }
-        let socket = try sockets.open(endpoint)
+        let socket = try sockets.claimOrBindSocket(at: endpoint)
         let listener = OutboundTCPListener(socket, endpoint, events, accepted)
         guard events.watchLevelTriggered(SocketEventDispatcher.input, of: socket, for: listener) else {
             let failure = SystemError("epoll of \(endpoint)")
@@ -43,11 +43,11 @@ final class OutboundTCPListeners {
     }
 
     /// Stops accepting on all listeners without closing them, so that new connections wait in the listen backlogs.
-    func stopAccepting() { for listener in open.values { listener.stopWatching() } }
+    func stopAccepting() { for listener in open.values { listener.removeFromEpoll() } }
 
     private func closeListener(_ listener: OutboundTCPListener) {
-        listener.stopWatching()
-        sockets.close(listener.endpoint)
+        listener.removeFromEpoll()
+        sockets.closeTCPListener(at: listener.endpoint)
     }
 }
 
@@ -97,7 +97,7 @@ private final class OutboundTCPListener: SocketHandler {
     }
 
     /// Removes the socket from epoll. Closing the socket wouldn't do that, because the launcher also has it open.
-    func stopWatching() {
+    func removeFromEpoll() {
         isOpen = false
         events.unwatch(socket)
     }

@@ -10,7 +10,7 @@ import Transport
 import Workloads
 
 final class RetainedListenerSockets {
-    private let sockets: NamespaceThread
+    private let sockets: NamespaceSocketThreads
     private let loop: any EventLoop
     private let tell: (SidecarMessage, [Int32]) -> Void
     private var isKeeping = false
@@ -24,20 +24,25 @@ final class RetainedListenerSockets {
     private static let timeout = TimeAmount.seconds(5)
 
     /// Creates an empty set of listeners. `tell` sends a message with descriptors to the launcher.
-    init(sockets: NamespaceThread, loop: any EventLoop, tell: @escaping (SidecarMessage, [Int32]) -> Void) {
+    init(
+        sockets: NamespaceSocketThreads, loop: any EventLoop,
+        tell: @escaping (SidecarMessage, [Int32]) -> Void
+    ) {
         self.sockets = sockets
         self.loop = loop
         self.tell = tell
     }
 
     /// Returns a socket bound to `endpoint`, which is listening if it is a TCP socket. Release it with `close`.
-    func open(_ endpoint: Endpoint, _ use: SocketKind.SocketPurpose = .streams) throws(SystemError) -> Int32 {
-        let name = RetainedListenerSockets.retentionKey(endpoint, use)
+    func claimOrBindSocket(at endpoint: Endpoint, purpose use: SocketKind.SocketPurpose = .streams)
+        throws(SystemError) -> Int32
+    {
+        let name = RetainedListenerSockets.socketName(for: endpoint, purpose: use)
         let socket: Int32
         if let known = left.removeValue(forKey: name) {
             socket = known
         } else {
-            socket = try sockets.takeSocket(
+            socket = try sockets.takePooledSocket(
                 SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
             var code = Socket.bind(socket, to: endpoint)
             if code == 0, use == .streams {
@@ -54,8 +59,8 @@ final class RetainedListenerSockets {
     }
 
     /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the socket.
-    func close(_ endpoint: Endpoint) {
-        let name = RetainedListenerSockets.retentionKey(endpoint, .streams)
+    func closeTCPListener(at endpoint: Endpoint) {
+        let name = RetainedListenerSockets.socketName(for: endpoint, purpose: .streams)
         if let socket = open.removeValue(forKey: name) { closeSocket(name, socket) }
     }
 
@@ -69,7 +74,7 @@ final class RetainedListenerSockets {
     // MARK: Retaining sockets in the launcher
 
     /// Sends the launcher all current and future sockets. Call this once the launcher has reported that it can retain them.
-    func enableLauncherRetention() {
+    func startSharingSocketsWithLauncher() {
         guard !isKeeping else { return }
         isKeeping = true
         for (name, socket) in open { tell(.keep(name), [socket]) }
@@ -93,7 +98,7 @@ final class RetainedListenerSockets {
         left = [:]
     }
 
-    private static func retentionKey(_ endpoint: Endpoint, _ use: SocketKind.SocketPurpose) -> String {
+    private static func socketName(for endpoint: Endpoint, purpose use: SocketKind.SocketPurpose) -> String {
         (use == .streams ? "tcp " : "udp ") + endpoint.description
     }
 }

@@ -8,16 +8,16 @@ import Workloads
 
 /// A thread-safe table of the substitute addresses that represent outside clients, shared by the port proxy's thread and the
 /// event loop.
-final class SharedSubstituteAddresses: Sendable {
+final class SharedSubstituteAddressTable: Sendable {
     private let table = Mutex(SubstituteClientAddressPool())
     /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.
     fileprivate let hasRoutesOfIPv6 = Atomic(false)
 
-    func setLauncherProtocolLevel(_ launcherLevel: UInt64) {
+    func updateIPv6Support(launcherProtocolLevel launcherLevel: UInt64) {
         hasRoutesOfIPv6.store(launcherLevel >= LaunchProtocolVersion.substitutingIPv6, ordering: .relaxed)
     }
 
-    func address(for client: IPAddress) -> IPAddress {
+    func assignSubstituteAddress(for client: IPAddress) -> IPAddress {
         table.withLock { $0.assignSubstituteAddress(for: client) }
     }
 
@@ -29,10 +29,10 @@ struct OutsideClientRouteBuilder {
     /// The workload's address; nil before its first certificate.
     let own: IPAddress?
     let ownV6: IPAddress?
-    let substitutes: SharedSubstituteAddresses
+    let substitutes: SharedSubstituteAddressTable
 
     /// Returns whether the workload can see `client` at its real address instead of a substitute.
-    func keepsRealAddress(_ client: Endpoint) -> Bool {
+    func canPreserveSourceAddress(of client: Endpoint) -> Bool {
         // Exclude addresses in the mesh's virtual IP ranges, which the workload would mistake for a peer's.
         isVeth && client.address.isIPv4 && !client.address.isLoopbackOrUnspecified
             && ![VirtualAddressRange.original, VirtualAddressRange(containing: own?.v4 ?? 0)].contains(
@@ -40,11 +40,13 @@ struct OutsideClientRouteBuilder {
     }
 
     /// Returns the addresses with which to deliver `client` over `route`, or nil if that route isn't available for it.
-    func workloadRoute(for client: Endpoint, by route: PortProxyRoute, to port: UInt16) -> WorkloadRoute? {
+    func deliveryRoute(for client: Endpoint, via route: PortProxyAddressingMode, toPort port: UInt16)
+        -> WorkloadDialRoute?
+    {
         switch route {
         case .client:
-            guard keepsRealAddress(client) else { return nil }
-            var way = WorkloadRoute.viaMeshNamespace(PortProxyAddress.v4, from: client, to: port)
+            guard canPreserveSourceAddress(of: client) else { return nil }
+            var way = WorkloadDialRoute.viaMeshNamespace(to: PortProxyAddress.v4, from: client, port: port)
             // Let the next route be tried if this one fails. A workload that was started without published ports doesn't have the
             // port proxy's address in its network.
             way.isOptional = true
@@ -52,24 +54,27 @@ struct OutsideClientRouteBuilder {
         case .standIn:
             return own.map {
                 .viaWorkloadNamespace(
-                    $0, from: Endpoint(substitutes.address(for: client.address), client.port), to: port)
+                    to: $0,
+                    from: Endpoint(substitutes.assignSubstituteAddress(for: client.address), client.port),
+                    port: port)
             }
         case .loopback:
-            let source = Endpoint(substitutes.address(for: client.address), client.port)
-            return .viaWorkloadNamespace(IPAddress(v4: 0x7F00_0001), from: source, to: port)
-        case .loopbackV6: return workloadRoute(for: client, toV6: .loopbackV6, port)
-        case .ownV6: return ownV6.map { workloadRoute(for: client, toV6: $0, port) }
+            let source = Endpoint(substitutes.assignSubstituteAddress(for: client.address), client.port)
+            return .viaWorkloadNamespace(to: IPAddress(v4: 0x7F00_0001), from: source, port: port)
+        case .loopbackV6: return deliveryRoute(for: client, toIPv6: .loopbackV6, port: port)
+        case .ownV6: return ownV6.map { deliveryRoute(for: client, toIPv6: $0, port: port) }
         }
     }
 
     /// Returns a route to an IPv6 `address` of the workload. Avoids ::1 as the source if possible, because programs trust that address.
-    private func workloadRoute(for client: Endpoint, toV6 address: IPAddress, _ port: UInt16) -> WorkloadRoute
+    private func deliveryRoute(for client: Endpoint, toIPv6 address: IPAddress, port: UInt16)
+        -> WorkloadDialRoute
     {
         guard substitutes.hasRoutesOfIPv6.load(ordering: .relaxed) else {
-            return .viaWorkloadNamespace(address, from: Endpoint(address, 0), to: port)
+            return .viaWorkloadNamespace(to: address, from: Endpoint(address, 0), port: port)
         }
         let source: IPAddress = SubstituteClientAddressPool.ipv6Equivalent(
-            of: substitutes.address(for: client.address))
-        return .viaWorkloadNamespace(address, from: Endpoint(source, client.port), to: port)
+            of: substitutes.assignSubstituteAddress(for: client.address))
+        return .viaWorkloadNamespace(to: address, from: Endpoint(source, client.port), port: port)
     }
 }

@@ -22,7 +22,7 @@ extension PortProxy {
                 close(descriptor)
                 connection.pointee.workload = -1
                 guard let next = connection.pointee.route.next else {
-                    return handleProgramRefusal(connection)
+                    return handleConnectionRefusedByProgram(connection)
                 }
                 connection.pointee.route = next
                 return connectToWorkload(connection)

@@ -29,14 +29,15 @@ extension PortProxy {
             // A client of a unix socket has no address.
             let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
             let expectsHeader = rules.entries[entry].publication.expectsHeader
-            let connection = makeConnection(
-                index, socket, source, expectsHeader ? .awaitingHeader : .connecting)
-            register(connection, as: socket)
+            let connection = allocateConnection(
+                listenerIndex: index, clientSocket: socket, source: source,
+                stage: expectsHeader ? .awaitingHeader : .connecting)
+            registerConnection(connection, forSocket: socket)
             if expectsHeader {
                 awaitingHeader.append((connection, connection.pointee.number))
                 _ = mesh_epoll_want(epoll, socket, PortProxy.both, 0)
             } else {
-                authorize(connection)
+                authorizeAndForward(connection)
             }
         }
     }
@@ -66,28 +67,30 @@ extension PortProxy {
         }
     }
 
-    func makeConnection(
-        _ listener: Int, _ socket: Int32, _ source: Endpoint, _ stage: PortProxyConnection.Stage
+    func allocateConnection(
+        listenerIndex listener: Int, clientSocket socket: Int32, source: Endpoint,
+        stage: PortProxyConnection.Stage
     ) -> UnsafeMutablePointer<PortProxyConnection> {
         let connection = spare.popLast() ?? .allocate(capacity: 1)
         lastNumber += 1
-        listeners[listener].load.add(1)
+        listeners[listener].load.adjustCount(by: 1)
         connection.initialize(
             to: PortProxyConnection(
                 number: lastNumber, listener: listener, client: socket, source: source, stage: stage,
                 since: MonotonicTime.current()))
         connection.pointee.route =
-            clientSources.keepsRealAddress(source)
+            clientSources.canPreserveSourceAddress(of: source)
             ? listeners[listener].route : listeners[listener].standInRoute
         return connection
     }
 
-    func register(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
+    func registerConnection(_ connection: UnsafeMutablePointer<PortProxyConnection>, forSocket socket: Int32)
+    {
         byDescriptor[Int(socket)] = connection
         highestDescriptor = max(highestDescriptor, Int(socket))
     }
 
-    func authorize(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func authorizeAndForward(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         connection.pointee.stage = .connecting
         let decision = accessDecision(for: connection)
         guard decision.isAllowed else {
@@ -96,23 +99,24 @@ extension PortProxy {
             }
             return closeWithoutReport(connection, isReset: true)
         }
-        guard let line = publication(of: connection), line.callee != nil else {
+        guard let line = publishedPortEntry(of: connection), line.callee != nil else {
             return connectToWorkload(connection)
         }
-        passToEventLoop(connection, by: line)
+        passToEventLoop(connection, publication: line)
     }
 
     /// Passes a connection whose published port forwards to another workload to the sidecar's event loop. The event loop handles
     /// the connection as a flow to that workload.
     private func passToEventLoop(
-        _ connection: UnsafeMutablePointer<PortProxyConnection>, by line: PortPublication
+        _ connection: UnsafeMutablePointer<PortProxyConnection>, publication line: PortPublication
     ) {
         let socket = connection.pointee.client
         if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
         arrivals.append(
-            ForwardedClientConnection(
+            CrossWorkloadClientConnection(
                 socket: socket, client: connection.pointee.source, line: line,
-                header: proxyProtocolHeader(of: connection), load: listeners[connection.pointee.listener].load
+                header: proxyProtocolHeaderToSend(for: connection),
+                load: listeners[connection.pointee.listener].load
             ))
         byDescriptor[Int(socket)] = nil
         connection.pointee.number = 0
@@ -120,8 +124,10 @@ extension PortProxy {
     }
 
     /// Returns the PROXY protocol header that identifies the client to the program, or an empty array if none is configured.
-    private func proxyProtocolHeader(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
-        guard let kind = publication(of: connection)?.header, kind != .none else { return [] }
+    private func proxyProtocolHeaderToSend(for connection: UnsafeMutablePointer<PortProxyConnection>)
+        -> [UInt8]
+    {
+        guard let kind = publishedPortEntry(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
         return ProxyProtocol.encodeHeader(kind, from: connection.pointee.source, to: server)
     }
@@ -137,7 +143,7 @@ extension PortProxy {
         case .header(let header):
             _ = recv(connection.pointee.client, scratch.baseAddress!, header.byteCount, 0)
             if let client = header.client { connection.pointee.source = client }
-            authorize(connection)
+            authorizeAndForward(connection)
         case .none:
             queueReport(
                 .refused(.protocolError), connection,
@@ -149,7 +155,7 @@ extension PortProxy {
     // MARK: Connecting to the workload
 
     func connectToWorkload(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
-        var route: PortProxyRoute? = connection.pointee.route
+        var route: PortProxyAddressingMode? = connection.pointee.route
         while let next = route {
             connection.pointee.route = next
             switch connect(connection, by: next) {
@@ -160,16 +166,18 @@ extension PortProxy {
             default: route = next.next
             }
         }
-        handleProgramRefusal(connection)
+        handleConnectionRefusedByProgram(connection)
     }
 
     /// Starts connecting to the workload over `route`, and returns 0 or an errno. The socket is stored for 0, EISCONN,
     /// EINPROGRESS and EALREADY.
-    func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyRoute) -> Int32 {
+    func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyAddressingMode)
+        -> Int32
+    {
         guard
-            let way = clientSources.workloadRoute(
-                for: connection.pointee.source, by: route, to: targetPort(of: connection)),
-            let socket = try? sockets.takeSocket(way.kind)
+            let way = clientSources.deliveryRoute(
+                for: connection.pointee.source, via: route, toPort: targetPort(of: connection)),
+            let socket = try? sockets.takePooledSocket(way.kind)
         else { return EHOSTUNREACH }
         guard Int(socket) < descriptorsMaximum else {
             close(socket)
@@ -187,16 +195,16 @@ extension PortProxy {
             return code
         }
         connection.pointee.workload = socket
-        register(connection, as: socket)
+        registerConnection(connection, forSocket: socket)
         return code
     }
 
-    func publication(of connection: UnsafeMutablePointer<PortProxyConnection>) -> PortPublication? {
+    func publishedPortEntry(of connection: UnsafeMutablePointer<PortProxyConnection>) -> PortPublication? {
         listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
     }
 
     func targetPort(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
-        publication(of: connection)?.target ?? 0
+        publishedPortEntry(of: connection)?.target ?? 0
     }
 
     var clientSources: OutsideClientRouteBuilder {
@@ -204,7 +212,7 @@ extension PortProxy {
             isVeth: isVeth, own: rules.own, ownV6: rules.ownV6, substitutes: substitutes)
     }
 
-    func handleProgramRefusal(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func handleConnectionRefusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
         if !listeners[index].hasBeenReached, MonotonicTime.current() < timeout {
             connection.pointee.route = .client
@@ -221,7 +229,7 @@ extension PortProxy {
     func handleConnected(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
         listeners[index].hasBeenReached = true
-        if clientSources.keepsRealAddress(connection.pointee.source) {
+        if clientSources.canPreserveSourceAddress(of: connection.pointee.source) {
             listeners[index].route = connection.pointee.route
         } else {
             listeners[index].standInRoute = connection.pointee.route
@@ -231,7 +239,9 @@ extension PortProxy {
             return closeWithoutReport(connection, isReset: true)
         }
         connection.pointee.stage = .open
-        proxyProtocolHeader(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
+        proxyProtocolHeaderToSend(for: connection).withUnsafeBytes {
+            connection.pointee.toWorkload.append($0)
+        }
         queueReport(.opened, connection)
         guard connection.pointee.toWorkload.send(to: connection.pointee.workload) else {
             _ = handleReset(connection, isClient: false, error: errno)

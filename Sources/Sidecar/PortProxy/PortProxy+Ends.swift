@@ -32,7 +32,7 @@ extension PortProxy {
     {
         connection.pointee.stage = .resetting
         resets.append(
-            PendingReset(
+            PendingConnectionReset(
                 connection: connection, number: connection.pointee.number, isToClient: !isClient,
                 error: error, hasInput: !connection.pointee[hasEnded: isClient],
                 deadline: .forDataBeforeReset(at: .current())))
@@ -40,14 +40,14 @@ extension PortProxy {
     }
 
     /// Resets each connection whose remaining data has been acknowledged or has stalled.
-    func advancePendingResets(at now: MonotonicTime) {
-        var pending: [PendingReset] = []
+    func resetDrainedOrStalledConnections(at now: MonotonicTime) {
+        var pending: [PendingConnectionReset] = []
         swap(&pending, &resets)
         for var reset in pending where reset.connection.pointee.number == reset.number {
             let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
             let sink: Int32 = connection.pointee[socket: reset.isToClient]
             let isAlive: Bool =
-                forwardRemainder(of: &reset) && !Socket.hasFailed(sink)
+                forwardDataBeforeReset(&reset) && !Socket.hasFailed(sink)
             let unsent: Int =
                 connection.pointee[unsent: reset.isToClient].count
                 + (reset.hasInput
@@ -63,7 +63,7 @@ extension PortProxy {
 
     /// Forwards the data left in the failed socket, which may be megabytes, as fast as the other side accepts it. Returns false
     /// if that side has failed too.
-    private func forwardRemainder(of reset: inout PendingReset) -> Bool {
+    private func forwardDataBeforeReset(_ reset: inout PendingConnectionReset) -> Bool {
         let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
         let source: Int32 = connection.pointee[socket: !reset.isToClient]
         let sink: Int32 = connection.pointee[socket: reset.isToClient]
@@ -101,10 +101,10 @@ extension PortProxy {
     }
 
     /// Closes the connections whose clients have been sent all data, and returns the backlog of the rest.
-    func closeDrainedConnections() -> DrainBacklog {
+    func closeDrainedAndMeasureBacklog() -> DrainBacklog {
         let backlog: DrainBacklog? = runSynchronously { [self] in
             var backlog = DrainBacklog()
-            forEachConnection { backlog += closeIfDrained($0) }
+            forEachClientConnection { backlog += closeIfDrainedElseMeasureBacklog($0) }
             return backlog
         }
         // If the thread doesn't respond, assume that it still holds data.
@@ -112,11 +112,15 @@ extension PortProxy {
     }
 
     /// Resets and reports all remaining connections.
-    func resetAll() {
-        _ = runSynchronously { [self] in forEachConnection { reportAndClose($0, .shutdown, isReset: true) } }
+    func resetAllConnections() {
+        _ = runSynchronously { [self] in
+            forEachClientConnection { reportAndClose($0, .shutdown, isReset: true) }
+        }
     }
 
-    private func closeIfDrained(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
+    private func closeIfDrainedElseMeasureBacklog(_ connection: UnsafeMutablePointer<PortProxyConnection>)
+        -> DrainBacklog
+    {
         guard connection.pointee.hasReachedProgram else {
             closeWithoutReport(connection, isReset: true)
             return DrainBacklog()
@@ -138,7 +142,7 @@ extension PortProxy {
 }
 
 /// A connection that will be reset once the surviving side has received the failed side's remaining data.
-struct PendingReset {
+struct PendingConnectionReset {
     let connection: UnsafeMutablePointer<PortProxyConnection>
     let number: UInt64
     let isToClient: Bool
@@ -146,5 +150,5 @@ struct PendingReset {
     let error: Int32
     /// Whether the failed socket may still have data or a FIN to forward.
     var hasInput: Bool
-    var deadline: ProgressDeadline
+    var deadline: TransferStallTimeout
 }

@@ -27,7 +27,7 @@ extension PortProxy {
         // Get the port from the socket, because a reload may have changed the `publish` entry since connecting.
         guard
             let target = Socket.peerEndpoint(of: connection.pointee.workload)?.port
-                ?? publication(of: connection)?.target
+                ?? publishedPortEntry(of: connection)?.target
         else { return false }
         guard http.targets.contains(target) else { return true }
         guard let pair = http.pairs?.makeSocketPair() else { return false }
@@ -39,7 +39,7 @@ extension PortProxy {
         _ = mesh_epoll_want(epoll, program, 0, 1)
         byDescriptor[Int(program)] = nil
         connection.pointee.workload = pair.caller
-        register(connection, as: pair.caller)
+        registerConnection(connection, forSocket: pair.caller)
         http.report(
             .connected(
                 connection.pointee.number, client: connection.pointee.source, target: target,
@@ -51,7 +51,7 @@ extension PortProxy {
     func revokeConnection(number: UInt64) { post { [self] in revoked.insert(number) } }
 
     func resetRevokedConnections() {
-        forEachConnection {
+        forEachClientConnection {
             if revoked.contains($0.pointee.number) { reportAndClose($0, .policy, isReset: true) }
         }
         revoked = []

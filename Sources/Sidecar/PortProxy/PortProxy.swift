@@ -38,10 +38,10 @@ final class PortProxy: @unchecked Sendable {
         var entry: Int?
         /// The source and destination addresses that last worked for connecting to the workload. `route` is for clients that the
         /// workload sees at their real address, and `standInRoute` for clients that it sees at a substitute address.
-        var route = PortProxyRoute.client
-        var standInRoute = PortProxyRoute.standIn
+        var route = PortProxyAddressingMode.client
+        var standInRoute = PortProxyAddressingMode.standIn
         var hasBeenReached = false
-        let load = PortConnectionCount()
+        let load = PublishedPortConnectionCounter()
         /// Whether the port has reached its share of the connection limit, so that new clients wait in the listen backlog.
         var isFull = false
     }
@@ -50,14 +50,14 @@ final class PortProxy: @unchecked Sendable {
     private var inbox: [() -> Void] = []
     private let epoch = Atomic<UInt64>(0)
     private let pipe: (Int32, Int32)
-    private let tell: @Sendable ([OutsideClientReport], [ForwardedClientConnection]) -> Void
+    private let tell: @Sendable ([OutsideClientEventReport], [CrossWorkloadClientConnection]) -> Void
     let log: @Sendable (String) -> Void
     let connectionsMaximum: Int
 
     // MARK: State confined to the proxy thread
 
     let epoll: Int32
-    let sockets: NamespaceThread
+    let sockets: NamespaceSocketThreads
     let isVeth: Bool
     /// Whether the program is mesh's HTTPS site server, which receives datagrams at `PortProxyAddress` and on its loopback.
     let servesSites: Bool
@@ -65,14 +65,14 @@ final class PortProxy: @unchecked Sendable {
     let http: PortProxyHTTPInterface?
     /// The numbers of the connections that `resetRevokedConnections` will reset.
     var revoked: Set<UInt64> = []
-    var rules = PortProxyRules()
+    var rules = PortProxyAdmissionRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Listener] = []
     /// Whether accepting has stopped permanently, because the listeners now belong to the next sidecar.
     private var hasStopped = false
-    let substitutes: SharedSubstituteAddresses
-    var reports: [OutsideClientReport] = []
-    var arrivals: [ForwardedClientConnection] = []
+    let substitutes: SharedSubstituteAddressTable
+    var reports: [OutsideClientEventReport] = []
+    var arrivals: [CrossWorkloadClientConnection] = []
     /// The time until which refused connections are retried, because the program may still be starting.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
@@ -85,7 +85,7 @@ final class PortProxy: @unchecked Sendable {
     /// The connections that are waiting for the program to start listening.
     var waiting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var awaitingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
-    var resets: [PendingReset] = []
+    var resets: [PendingConnectionReset] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// The clients that were refused since the rules last changed. They are remembered so that each refusal is recorded only once.
     var refused: Set<IPAddress> = []
@@ -100,12 +100,12 @@ final class PortProxy: @unchecked Sendable {
     static let readsUntilEmpty: UInt32 = SocketEventDispatcher.ended | SocketEventDispatcher.urgent
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false,
+        sockets: NamespaceSocketThreads, isVeth: Bool, servesSites: Bool = false,
         http: PortProxyHTTPInterface? = nil,
-        substitutes: SharedSubstituteAddresses,
+        substitutes: SharedSubstituteAddressTable,
         descriptorsMaximum: Int,
         log: @escaping @Sendable (String) -> Void,
-        report: @escaping @Sendable ([OutsideClientReport], [ForwardedClientConnection]) -> Void
+        report: @escaping @Sendable ([OutsideClientEventReport], [CrossWorkloadClientConnection]) -> Void
     ) throws(SystemError) {
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
@@ -135,7 +135,7 @@ final class PortProxy: @unchecked Sendable {
     /// - Parameters:
     ///   - sockets: one for each entry in `rules`, or -1 if it couldn't be opened.
     ///   - unused: sockets that the port proxy should close.
-    func applyRules(_ rules: PortProxyRules, _ sockets: [Int32], closing unused: [Int32] = []) {
+    func applyRules(_ rules: PortProxyAdmissionRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)
         post { [self] in
             installRules(rules, sockets)
@@ -161,10 +161,10 @@ final class PortProxy: @unchecked Sendable {
     func setStartupDeadline(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
 
     /// Returns a report for each client that is currently connected to the local program.
-    func connectedClients() -> [OutsideClientReport] {
-        let reports: [OutsideClientReport]? = runSynchronously { [self] in
-            var clients: [OutsideClientReport] = []
-            forEachConnection { connection in
+    func connectedClientReports() -> [OutsideClientEventReport] {
+        let reports: [OutsideClientEventReport]? = runSynchronously { [self] in
+            var clients: [OutsideClientEventReport] = []
+            forEachClientConnection { connection in
                 guard connection.pointee.hasReachedProgram else { return }
                 clients.append(makeReport(.opened, connection, now: MonotonicTime.current()))
             }
@@ -178,7 +178,7 @@ final class PortProxy: @unchecked Sendable {
         let answer = BlockingResult<Value>()
         post { [self] in
             let value: Value = work()
-            flushReports()
+            flushReportsToEventLoop()
             answer.fulfill(value)
         }
         return answer.wait()
@@ -218,8 +218,8 @@ final class PortProxy: @unchecked Sendable {
                 handle(ready[index])
             }
             if epoch.load(ordering: .acquiring) != seenEpoch { runPostedWork() }
-            runDeferredWork()
-            flushReports()
+            runQueuedTransfersAndTimeouts()
+            flushReportsToEventLoop()
         }
     }
 
@@ -258,7 +258,7 @@ final class PortProxy: @unchecked Sendable {
     }
 
     /// Calls `body` for each connection. `body` may close the connection.
-    func forEachConnection(_ body: (UnsafeMutablePointer<PortProxyConnection>) -> Void) {
+    func forEachClientConnection(_ body: (UnsafeMutablePointer<PortProxyConnection>) -> Void) {
         for descriptor in 0..<highestDescriptor + 1 {
             guard let connection = byDescriptor[descriptor], Int(connection.pointee.client) == descriptor
             else { continue }
@@ -266,7 +266,7 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    func flushReports() {
+    func flushReportsToEventLoop() {
         guard !reports.isEmpty || !arrivals.isEmpty else { return }
         tell(reports, arrivals)
         arrivals = []
@@ -275,7 +275,7 @@ final class PortProxy: @unchecked Sendable {
 
     // MARK: Rules
 
-    func installRules(_ rules: PortProxyRules, _ sockets: [Int32]) {
+    func installRules(_ rules: PortProxyAdmissionRules, _ sockets: [Int32]) {
         self.rules = rules
         refused = []
         for index in listeners.indices { listeners[index].entry = nil }
@@ -292,8 +292,8 @@ final class PortProxy: @unchecked Sendable {
                 }
             }
         }
-        for index in listeners.indices { setListening(index, listeners[index].entry != nil) }
-        forEachConnection { connection in
+        for index in listeners.indices { setListenerEnabled(at: index, listeners[index].entry != nil) }
+        forEachClientConnection { connection in
             let decision = accessDecision(for: connection)
             guard !decision.isAllowed else { return }
             http?.report(.cut(connection.pointee.number))
@@ -303,7 +303,7 @@ final class PortProxy: @unchecked Sendable {
     }
 
     /// Starts or stops a listener. A TCP port that is no longer published is shut down, so that the kernel refuses its connections.
-    func setListening(_ index: Int, _ isWanted: Bool) {
+    func setListenerEnabled(at index: Int, _ isWanted: Bool) {
         let socket = listeners[index]
         guard socket.isOpen != isWanted, !hasStopped else { return }
         listeners[index].isOpen = isWanted
@@ -328,7 +328,7 @@ final class PortProxy: @unchecked Sendable {
     }
 
     /// Performs the work that no epoll event triggers: queued transfers, connection retries and timeouts.
-    func runDeferredWork() {
+    func runQueuedTransfersAndTimeouts() {
         let moves = again
         again.removeAll(keepingCapacity: true)
         for (connection, number, isFromClient) in moves where connection.pointee.number == number {
@@ -352,7 +352,7 @@ final class PortProxy: @unchecked Sendable {
                 return true
             }
         }
-        if !resets.isEmpty { advancePendingResets(at: now) }
+        if !resets.isEmpty { resetDrainedOrStalledConnections(at: now) }
         datagrams.expireIdleAssociations(at: now)
         resumeAccepting()
     }
@@ -374,12 +374,12 @@ final class PortProxy: @unchecked Sendable {
         connection.pointee.toClient.clear()
         connection.pointee.toWorkload.clear()
         connection.pointee.number = 0
-        listeners[connection.pointee.listener].load.add(-1)
+        listeners[connection.pointee.listener].load.adjustCount(by: -1)
         spare.append(connection)
     }
 
     func queueReport(
-        _ event: OutsideClientReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
+        _ event: OutsideClientEventReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil
     ) {
         reports.append(
@@ -388,16 +388,16 @@ final class PortProxy: @unchecked Sendable {
 
     /// Returns a report about a connection. `now` is used to compute its duration, and is nil if it has just opened.
     private func makeReport(
-        _ event: OutsideClientReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
+        _ event: OutsideClientEventReport.Event, _ connection: UnsafeMutablePointer<PortProxyConnection>,
         rule: String? = nil,
         now: MonotonicTime?
-    ) -> OutsideClientReport {
-        OutsideClientReport(
+    ) -> OutsideClientEventReport {
+        OutsideClientEventReport(
             event, client: connection.pointee.source, port: ServicePort(targetPort(of: connection), .tcp),
             rule: rule ?? accessDecision(for: connection).rule, sent: connection.pointee.sent,
             received: connection.pointee.received,
             milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0,
-            callee: publication(of: connection)?.callee)
+            callee: publishedPortEntry(of: connection)?.callee)
     }
 }
 

@@ -26,7 +26,7 @@ struct PortProxyConnection {
     /// The client's endpoint, from the socket or from its proxy's header.
     var source: Endpoint
     var stage: Stage
-    var route = PortProxyRoute.client
+    var route = PortProxyAddressingMode.client
     /// The data that hasn't been sent to the workload, or to the client, yet.
     var toWorkload = PortProxyBuffer()
     var toClient = PortProxyBuffer()
@@ -74,26 +74,26 @@ struct PortProxyConnection {
 }
 
 /// The connection count of a published port. The event loop decrements it for the connections that were handed to it.
-final class PortConnectionCount: Sendable {
+final class PublishedPortConnectionCounter: Sendable {
     private let connections = Atomic(0)
 
     var count: Int { connections.load(ordering: .relaxed) }
 
-    func add(_ number: Int) { connections.add(number, ordering: .relaxed) }
+    func adjustCount(by number: Int) { connections.add(number, ordering: .relaxed) }
 }
 
 /// A client's connection that the port proxy passes to the event loop, because it is forwarded to another workload.
-struct ForwardedClientConnection: Sendable {
+struct CrossWorkloadClientConnection: Sendable {
     let socket: Int32
     let client: Endpoint
     let line: PortPublication
     /// The PROXY protocol header to send first, or an empty array.
     let header: [UInt8]
-    let load: PortConnectionCount
+    let load: PublishedPortConnectionCounter
 }
 
 /// A choice of source and destination address for connecting an outside client to the workload. The cases are tried in order.
-enum PortProxyRoute: UInt8, CaseIterable {
+enum PortProxyAddressingMode: UInt8, CaseIterable {
     /// From the client's real address. Available only on the `veth` datapath.
     case client
     /// From a substitute address that represents the client, to the workload's own address.
@@ -105,7 +105,7 @@ enum PortProxyRoute: UInt8, CaseIterable {
     /// To the workload's own IPv6 address, for IPv6-only programs that are bound to eth0.
     case ownV6
 
-    var next: PortProxyRoute? { PortProxyRoute(rawValue: rawValue + 1) }
+    var next: PortProxyAddressingMode? { PortProxyAddressingMode(rawValue: rawValue + 1) }
 }
 
 /// A buffer of data that a socket couldn't accept yet. Few connections ever need one.

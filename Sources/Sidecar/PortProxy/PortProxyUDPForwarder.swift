@@ -12,13 +12,13 @@ import Workloads
 
 /// The UDP associations of outside clients. Must be used only on the port proxy's thread.
 final class PortProxyUDPForwarder {
-    private struct Key: Hashable {
+    private struct AssociationKey: Hashable {
         var listener: Int
         var client: Endpoint
     }
 
     private final class Association {
-        let key: Key
+        let key: AssociationKey
         let port: ServicePort
         let rule: String
         let since: MonotonicTime
@@ -26,7 +26,7 @@ final class PortProxyUDPForwarder {
         var ends: mesh_datagram_ends
         /// The socket and destination of the current route, or nil if the route was refused or couldn't be opened.
         var delivery: (socket: LocalUDPDeliverySocket, destination: Endpoint)?
-        var route = PortProxyRoute.standIn
+        var route = PortProxyAddressingMode.standIn
         /// Whether the program has replied over the current route.
         var isAnswered = false
         /// Whether a "nothing listens" record has been written. Each client gets at most one.
@@ -35,7 +35,10 @@ final class PortProxyUDPForwarder {
         var sent: UInt64 = 0
         var received: UInt64 = 0
 
-        init(_ key: Key, _ port: ServicePort, rule: String, ends: mesh_datagram_ends, at now: MonotonicTime) {
+        init(
+            _ key: AssociationKey, _ port: ServicePort, rule: String, ends: mesh_datagram_ends,
+            at now: MonotonicTime
+        ) {
             self.key = key
             self.port = port
             self.rule = rule
@@ -46,7 +49,7 @@ final class PortProxyUDPForwarder {
     }
 
     private unowned let portProxy: PortProxy
-    private var associations: [Key: Association] = [:]
+    private var associations: [AssociationKey: Association] = [:]
     private var bySocket: [Int32: Association] = [:]
     private var nextSweep = MonotonicTime(nanoseconds: 0)
     private var refused: Set<IPAddress> = []
@@ -56,9 +59,9 @@ final class PortProxyUDPForwarder {
 
     var isEmpty: Bool { associations.isEmpty }
 
-    var reports: [OutsideClientReport] {
+    var reports: [OutsideClientEventReport] {
         associations.values.map {
-            OutsideClientReport(
+            OutsideClientEventReport(
                 .opened, client: $0.key.client, port: $0.port, rule: $0.rule, sent: $0.sent,
                 received: $0.received,
                 milliseconds: (MonotonicTime.current() - $0.since).milliseconds)
@@ -80,15 +83,15 @@ final class PortProxyUDPForwarder {
             }
             association.lastUse = MonotonicTime.current()
             association.received &+= UInt64(count)
-            deliver(association, bytes, count)
+            sendDatagramToProgram(for: association, bytes: bytes, count: count)
         }
     }
 
     /// Sends a datagram to the program, trying each route at most once. Starts with the current route, because the program may
     /// begin listening at any time.
-    private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
-        let isComplete: Bool = association.route == firstRoute(for: association.key.client)
-        for _ in PortProxyRoute.allCases {
+    private func sendDatagramToProgram(for association: Association, bytes: UnsafeRawPointer, count: Int) {
+        let isComplete: Bool = association.route == firstRouteToTry(for: association.key.client)
+        for _ in PortProxyAddressingMode.allCases {
             if association.delivery == nil { openSocket(for: association) }
             if let (socket, destination) = association.delivery,
                 socket.send(UnsafeRawBufferPointer(start: bytes, count: count), to: destination),
@@ -96,9 +99,9 @@ final class PortProxyUDPForwarder {
             {
                 return
             }
-            advanceRoute(association)
-            if association.route == firstRoute(for: association.key.client) {
-                if isComplete { recordRefusal(of: association) }
+            switchToNextRoute(association)
+            if association.route == firstRouteToTry(for: association.key.client) {
+                if isComplete { reportNothingListening(for: association) }
                 return
             }
         }
@@ -106,10 +109,10 @@ final class PortProxyUDPForwarder {
 
     /// Records that nothing is listening. Without this record the failure would be invisible, because the host's socket accepts
     /// every datagram and the client gets no ICMP error.
-    private func recordRefusal(of association: Association) {
+    private func reportNothingListening(for association: Association) {
         guard !exchange(&association.isRefusalRecorded, with: true) else { return }
         portProxy.reports.append(
-            OutsideClientReport(
+            OutsideClientEventReport(
                 .refused(.workloadRefused), client: association.key.client, port: association.port,
                 rule: "nothing listens at \(association.port.port)/udp"))
     }
@@ -131,7 +134,7 @@ final class PortProxyUDPForwarder {
                     &association.ends)
             // Drop a reply that the program sent from another port, because the host has no socket from which to forward it.
             case .datagram: continue
-            case .refused: return advanceRoute(association)
+            case .refused: return switchToNextRoute(association)
             case .nothing:
                 if hasError { socket.drainErrorQueue() }
                 return
@@ -142,13 +145,13 @@ final class PortProxyUDPForwarder {
     /// Forwards the exited program's last replies, then closes every association.
     func closeAllAssociations() {
         for descriptor in Array(bySocket.keys) { forwardReplies(descriptor) }
-        for association in Array(associations.values) { end(association, .shutdown) }
+        for association in Array(associations.values) { closeAssociation(association, reason: .shutdown) }
     }
 
     private func findOrCreateAssociation(_ listener: Int, _ client: Endpoint, _ ends: mesh_datagram_ends)
         -> Association?
     {
-        let key = Key(listener: listener, client: client)
+        let key = AssociationKey(listener: listener, client: client)
         if let known = associations[key] { return known }
         guard let entry = portProxy.listeners[listener].entry else { return nil }
         var decision = portProxy.rules.clientAdmissionDecision(entryIndex: entry, client: client.address)
@@ -159,16 +162,16 @@ final class PortProxyUDPForwarder {
         guard decision.isAllowed else {
             if refused.count < 1_024, refused.insert(client.address).inserted {
                 portProxy.reports.append(
-                    OutsideClientReport(
+                    OutsideClientEventReport(
                         .refused(decision.reason), client: client, port: port, rule: decision.rule))
             }
             return nil
         }
         let association = Association(key, port, rule: decision.rule, ends: ends, at: MonotonicTime.current())
-        association.route = firstRoute(for: client)
+        association.route = firstRouteToTry(for: client)
         associations[key] = association
         portProxy.reports.append(
-            OutsideClientReport(.opened, client: client, port: port, rule: decision.rule))
+            OutsideClientEventReport(.opened, client: client, port: port, rule: decision.rule))
         return association
     }
 
@@ -177,33 +180,33 @@ final class PortProxyUDPForwarder {
         for association in eviction.selectIdleAssociations(
             from: associations.values.map { ($0, $0.lastUse) }, at: .current())
         {
-            end(association, .idle)
+            closeAssociation(association, reason: .idle)
         }
         return associations.count < Limits.associationsMaximum
     }
 
-    private func firstRoute(for client: Endpoint) -> PortProxyRoute {
+    private func firstRouteToTry(for client: Endpoint) -> PortProxyAddressingMode {
         guard portProxy.servesSites else { return .standIn }
-        return portProxy.clientSources.keepsRealAddress(client) ? .client : .loopback
+        return portProxy.clientSources.canPreserveSourceAddress(of: client) ? .client : .loopback
     }
 
-    /// Switches to the next `PortProxyRoute` after the current one was refused. If the program had replied over the refused route
+    /// Switches to the next `PortProxyAddressingMode` after the current one was refused. If the program had replied over the refused route
     /// before, starts again at the first route.
-    private func advanceRoute(_ association: Association) {
-        let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
-        association.route = next ?? firstRoute(for: association.key.client)
+    private func switchToNextRoute(_ association: Association) {
+        let next: PortProxyAddressingMode? = association.isAnswered ? nil : association.route.next
+        association.route = next ?? firstRouteToTry(for: association.key.client)
         association.isAnswered = false
         closeSocket(of: association)
     }
 
     private func openSocket(for association: Association) {
         guard
-            let way = portProxy.clientSources.workloadRoute(
-                for: association.key.client, by: association.route, to: association.port.port)
+            let way = portProxy.clientSources.deliveryRoute(
+                for: association.key.client, via: association.route, toPort: association.port.port)
         else { return }
         var kind = way.kind
         kind.use = .datagrams
-        guard let descriptor = try? portProxy.sockets.takeSocket(kind) else { return }
+        guard let descriptor = try? portProxy.sockets.takePooledSocket(kind) else { return }
         if Socket.bind(descriptor, to: way.datagramSource) != 0 {
             _ = Socket.bind(descriptor, to: Endpoint(way.source.address, 0))
         }
@@ -219,11 +222,11 @@ final class PortProxyUDPForwarder {
         Glibc.close(descriptor)
     }
 
-    private func end(_ association: Association, _ reason: CloseReason) {
+    private func closeAssociation(_ association: Association, reason: CloseReason) {
         closeSocket(of: association)
         associations[association.key] = nil
         portProxy.reports.append(
-            OutsideClientReport(
+            OutsideClientEventReport(
                 .closed(reason), client: association.key.client, port: association.port,
                 rule: association.rule,
                 sent: association.sent, received: association.received,
@@ -240,7 +243,7 @@ final class PortProxyUDPForwarder {
                         entryIndex: $0, client: association.key.client.address)
                 }
                 ?? Decision.unpublished
-            if !decision.isAllowed { end(association, decision.reason) }
+            if !decision.isAllowed { closeAssociation(association, reason: decision.reason) }
         }
     }
 
@@ -249,7 +252,7 @@ final class PortProxyUDPForwarder {
         nextSweep = now + .seconds(5)
         for association in Array(associations.values)
         where now - association.lastUse >= Limits.associationIdle {
-            end(association, .idle)
+            closeAssociation(association, reason: .idle)
         }
     }
 }

@@ -37,7 +37,7 @@ extension FlowRecord {
     }
 }
 
-extension FlowRecord.Party {
+extension FlowRecord.CallerOrCallee {
     fileprivate func write(to json: inout JSONWriter, name: String? = nil) {
         json.member("identity", identity)
         json.member("version", version)

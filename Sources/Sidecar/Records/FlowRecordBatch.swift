@@ -26,13 +26,13 @@ struct FlowRecordBatch {
     var bytes: [UInt8] { lines.bytes }
 
     mutating func add(_ record: FlowRecord) {
-        signIfDue()
+        signIfSignerRequests()
         addLine { record.write(to: &$0) }
         signer.recordLineWritten(at: now.monotonic)
     }
 
     mutating func add(_ gap: FlowRecordGap) {
-        signIfDue()
+        signIfSignerRequests()
         let time = now.wall
         addLine { line in
             line.member("time", time.rfc3339)
@@ -47,7 +47,7 @@ struct FlowRecordBatch {
 
     /// Adds a line stating that the records of exited instances were deleted.
     mutating func add(_ removal: RemovedFlowRecordsSummary) {
-        signIfDue()
+        signIfSignerRequests()
         let time = now.wall
         addLine { line in
             line.member("time", time.rfc3339)
@@ -63,8 +63,8 @@ struct FlowRecordBatch {
     /// Adds a line stating that this instance's oldest file is being deleted.
     ///
     /// - Parameter end: the chain hash of that file's last line.
-    mutating func addFileDeletionLine(lastChainHash end: [UInt8]) {
-        signIfDue()
+    mutating func addOldestFileDeletedLine(lastChainHash end: [UInt8]) {
+        signIfSignerRequests()
         let time = now.wall
         addLine { line in
             line.member("time", time.rfc3339)
@@ -75,20 +75,21 @@ struct FlowRecordBatch {
     }
 
     /// Signs the lines so far if the sidecar is exiting, the file is full, or a signature is due.
-    mutating func signIfNeeded(isLast: Bool, isFileFull isFull: Bool) {
-        if isLast { return addSignatureLine(.end) }
-        if isFull { return addSignatureLine(.rotation) }
-        signIfDue()
-        if let deadline = signer.deadline, deadline <= now.monotonic { addSignatureLine(.periodic) }
+    mutating func addSignatureIfNeeded(isSidecarExiting isLast: Bool, isFileFull isFull: Bool) {
+        if isLast { return addSignatureLine(reason: .end) }
+        if isFull { return addSignatureLine(reason: .rotation) }
+        signIfSignerRequests()
+        if let deadline = signer.deadline, deadline <= now.monotonic { addSignatureLine(reason: .periodic) }
     }
 
-    private mutating func signIfDue() {
-        if let mark = signer.dueSignature { addSignatureLine(mark) }
+    private mutating func signIfSignerRequests() {
+        if let mark = signer.dueSignature { addSignatureLine(reason: mark) }
     }
 
-    private mutating func addSignatureLine(_ mark: FlowLogSignedStatement.SigningReason) {
+    private mutating func addSignatureLine(reason mark: FlowLogSignedStatement.SigningReason) {
         let certificates = signer.certificates
-        guard let (statement, signature) = signer.signWrittenLines(mark, chainHash: chain, at: now) else {
+        guard let (statement, signature) = signer.signWrittenLines(reason: mark, chainHash: chain, at: now)
+        else {
             return
         }
         addLine { line in

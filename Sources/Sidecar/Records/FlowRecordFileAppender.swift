@@ -53,8 +53,9 @@ struct FlowRecordFileAppender {
         do throws(SystemError) {
             repeat {
                 try openIfNeeded()
-                try writeBatch(
-                    records[outcome.written...], gap, removals, &signer, isLast: isLast, at: now, &outcome)
+                try writeRecordsThatFit(
+                    records[outcome.written...], gap: gap, removals: removals, signer: &signer,
+                    isSidecarExiting: isLast, at: now, result: &outcome)
             } while outcome.written < records.count || gap != nil && !outcome.isGapWritten
                 || !outcome.areRemovalsWritten
         } catch { outcome.failure = error }
@@ -67,9 +68,10 @@ struct FlowRecordFileAppender {
     }
 
     /// Writes as many records as fit in the current file, with a single system call.
-    private mutating func writeBatch(
-        _ records: ArraySlice<FlowRecord>, _ gap: FlowRecordGap?, _ removals: [RemovedFlowRecordsSummary],
-        _ signer: inout FlowLogSigner, isLast: Bool, at now: Now, _ outcome: inout WriteResult
+    private mutating func writeRecordsThatFit(
+        _ records: ArraySlice<FlowRecord>, gap: FlowRecordGap?, removals: [RemovedFlowRecordsSummary],
+        signer: inout FlowLogSigner, isSidecarExiting isLast: Bool, at now: Now,
+        result outcome: inout WriteResult
     ) throws(SystemError) {
         var lines = FlowRecordBatch(
             chain: chain, signer: signer, now: now,
@@ -92,9 +94,9 @@ struct FlowRecordFileAppender {
             let end = FlowRecordFileAppender.lastChainHash(
                 inRotatedFile: "\(path).\(Limits.recordFilesMaximum - 1)")
         {
-            lines.addFileDeletionLine(lastChainHash: end)
+            lines.addOldestFileDeletedLine(lastChainHash: end)
         }
-        lines.signIfNeeded(isLast: isLast && isAll, isFileFull: isFull)
+        lines.addSignatureIfNeeded(isSidecarExiting: isLast && isAll, isFileFull: isFull)
         if lines.count > 0 {
             try append(lines.bytes)
             chain = lines.chain

@@ -42,14 +42,14 @@ struct FlowRecordSweeper {
     mutating func deleteExpiredRecords(isUrgent: Bool, at now: Now) -> [RemovedFlowRecordsSummary] {
         if let last, !isUrgent, now.monotonic < last + FlowRecordSweeper.pause { return [] }
         if last == nil {
-            saveRetentionLimit()
-            if let rights { FlowRecordSweeper.saveAccessRules(rights, in: paths) }
+            writeRetentionLimitFile()
+            if let rights { FlowRecordSweeper.saveWorkloadAccessRules(rights, in: paths) }
         }
         last = now.monotonic
         let seconds = now.wall.seconds
         var places = ["\(workload)"]
         let mark = root + "/.swept"
-        if seconds - (FlowRecordSweeper.status(mark).map { Int64($0.st_mtim.tv_sec) } ?? 0)
+        if seconds - (FlowRecordSweeper.fileStatus(at: mark).map { Int64($0.st_mtim.tv_sec) } ?? 0)
             >= Int64(FlowRecordSweeper.pause.milliseconds / 1_000)
         {
             let file = open(mark, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
@@ -65,7 +65,7 @@ struct FlowRecordSweeper {
             for (series, names) in recordFilesByInstance(of: place) { files[series] = names }
         }
         let over = sweep.recordsToRemove(Array(files.keys), at: seconds).filter {
-            remove($0, files[$0] ?? [])
+            deleteRecordFiles(of: $0, named: files[$0] ?? [])
         }
         for place in Set(over.map(\.workload)).subtracting(["\(workload)"]) {
             if FlowRecordSweeper.directoryEntries("\(root)/\(place)") == ["kept"] {
@@ -78,7 +78,7 @@ struct FlowRecordSweeper {
 
     private static let pause = MonotonicTime.Duration.seconds(3600)
 
-    static func saveAccessRules(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
+    static func saveWorkloadAccessRules(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
         let path = paths.accessRulesFile("\(rights.workload)")
         let bytes = rights.encoded()
         guard FileBytes.read(path, limit: Limits.smallFileBytesMaximum) != bytes else { return }
@@ -89,7 +89,7 @@ struct FlowRecordSweeper {
     // MARK: Retention limits
 
     /// Saves this workload's retention limit for other sidecars.
-    private func saveRetentionLimit() {
+    private func writeRetentionLimitFile() {
         let path = "\(root)/\(workload)/kept"
         guard bound != FlowRecordRetentionLimits() else {
             unlink(path)
@@ -115,10 +115,10 @@ struct FlowRecordSweeper {
     {
         var found: [String: (series: FlowRecordCleanupPlanner.InstanceRecordFiles, files: [String])] = [:]
         for name in FlowRecordSweeper.directoryEntries("\(root)/\(location)").sorted(
-            by: FlowRecordSweeper.isNewer)
+            by: FlowRecordSweeper.isNewerRecordFile)
         {
             guard let dot = name.firstIndex(of: "."), name[dot...].hasPrefix(".jsonl"),
-                let status = FlowRecordSweeper.status("\(root)/\(location)/\(name)")
+                let status = FlowRecordSweeper.fileStatus(at: "\(root)/\(location)/\(name)")
             else { continue }
             let instance = String(name[..<dot])
             var entry =
@@ -138,13 +138,15 @@ struct FlowRecordSweeper {
     }
 
     /// Orders record file names from newest to oldest: `x.jsonl`, then `x.jsonl.1`, then `x.jsonl.10`.
-    private static func isNewer(_ one: String, _ other: String) -> Bool {
+    private static func isNewerRecordFile(_ one: String, than other: String) -> Bool {
         (one.utf8.count, one) < (other.utf8.count, other)
     }
 
     /// Deletes an instance's record files unless they are locked, and returns whether all are gone. The newest is deleted first,
     /// so that after a failure the remaining files still start at the beginning of the hash chain.
-    private func remove(_ series: FlowRecordCleanupPlanner.InstanceRecordFiles, _ names: [String]) -> Bool {
+    private func deleteRecordFiles(
+        of series: FlowRecordCleanupPlanner.InstanceRecordFiles, named names: [String]
+    ) -> Bool {
         let directory = "\(root)/\(series.workload)"
         let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
         defer { if file >= 0 { close(file) } }
@@ -152,7 +154,7 @@ struct FlowRecordSweeper {
         return names.allSatisfy { unlink("\(directory)/\($0)") == 0 || errno == ENOENT }
     }
 
-    private static func status(_ path: String) -> stat? {
+    private static func fileStatus(at path: String) -> stat? {
         var status = stat()
         return lstat(path, &status) == 0 ? status : nil
     }

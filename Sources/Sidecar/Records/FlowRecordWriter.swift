@@ -82,8 +82,8 @@ final class FlowRecordWriter: @unchecked Sendable {
     }
 
     /// Opens and signs the file now instead of on the first record, so that a write failure is detected before any flow needs it.
-    func openEagerly() {
-        lock.withLock { startIfNeeded() }
+    func openRecordFileNow() {
+        lock.withLock { startWriterThreadIfNeeded() }
     }
 
     func append(_ record: FlowRecord) {
@@ -92,14 +92,14 @@ final class FlowRecordWriter: @unchecked Sendable {
                 countsSoFar.dropped += 1
                 return nil
             }
-            guard backlog.append(record) else {
+            guard backlog.enqueueIfNotFull(record) else {
                 countsSoFar.dropped += 1
-                return takeBackpressureChange()
+                return takeUnreportedBackpressureState()
             }
             // Only the first queued record needs to wake the thread, because the thread then takes the whole backlog.
             if backlog.count == 1 { lock.notify() }
-            startIfNeeded()
-            return takeBackpressureChange()
+            startWriterThreadIfNeeded()
+            return takeUnreportedBackpressureState()
         }
         if let change { pressed(change) }
     }
@@ -116,7 +116,7 @@ final class FlowRecordWriter: @unchecked Sendable {
         return true
     }
 
-    private func startIfNeeded() {
+    private func startWriterThreadIfNeeded() {
         guard !isStarted else { return }
         isStarted = true
         do {
@@ -129,7 +129,7 @@ final class FlowRecordWriter: @unchecked Sendable {
 
     /// Returns whether the queue is under backpressure, if that has changed since the last report to the `pressed` callback.
     /// Otherwise returns nil.
-    private func takeBackpressureChange() -> Bool? {
+    private func takeUnreportedBackpressureState() -> Bool? {
         guard backlog.isPressed != toldPressed else { return nil }
         toldPressed = backlog.isPressed
         return toldPressed
@@ -151,7 +151,7 @@ final class FlowRecordWriter: @unchecked Sendable {
         var isRefused = false
         var isLast = false
         while !isLast {
-            isLast = waitForBatch(&batch, &gap, isRefused: isRefused)
+            isLast = waitForBatch(into: &batch, gap: &gap, afterWriteFailure: isRefused)
             let wasRefused = isRefused
             let now = Now.current()
             removals += sweeper?.deleteExpiredRecords(isUrgent: hasRotated, at: now) ?? []
@@ -162,7 +162,7 @@ final class FlowRecordWriter: @unchecked Sendable {
             batch.removeFirst(outcome.written)
             if outcome.isGapWritten { gap = nil }
             isRefused = outcome.failure != nil
-            recordOutcome(outcome, gap)
+            handleWriteResult(outcome, unwrittenGap: gap)
             gap = nil
             if let failure = outcome.failure, !wasRefused {
                 warn(
@@ -180,7 +180,9 @@ final class FlowRecordWriter: @unchecked Sendable {
         }
     }
 
-    private func recordOutcome(_ outcome: FlowRecordFileAppender.WriteResult, _ gap: FlowRecordGap?) {
+    private func handleWriteResult(
+        _ outcome: FlowRecordFileAppender.WriteResult, unwrittenGap gap: FlowRecordGap?
+    ) {
         let change = lock.withLock { () -> Bool? in
             countsSoFar.written += UInt64(outcome.written)
             countsSoFar.lines += UInt64(outcome.lines)
@@ -188,7 +190,7 @@ final class FlowRecordWriter: @unchecked Sendable {
             if outcome.isGapWritten { countsSoFar.gaps += 1 }
             backlog.recordWriteResult(
                 written: outcome.written, unwrittenGap: gap, didFail: outcome.failure != nil)
-            return takeBackpressureChange()
+            return takeUnreportedBackpressureState()
         }
         if let change { pressed(change) }
     }
@@ -196,7 +198,9 @@ final class FlowRecordWriter: @unchecked Sendable {
     /// Waits for work, and moves it into `batch` and `gap`.
     ///
     /// - Returns: whether the writer is closing, which makes this the last batch.
-    private func waitForBatch(_ batch: inout [FlowRecord], _ gap: inout FlowRecordGap?, isRefused: Bool)
+    private func waitForBatch(
+        into batch: inout [FlowRecord], gap: inout FlowRecordGap?, afterWriteFailure isRefused: Bool
+    )
         -> Bool
     {
         lock.lock()

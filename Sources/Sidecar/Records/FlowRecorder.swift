@@ -49,7 +49,7 @@ final class FlowRecorder {
         let wanted = configuration.telemetry
         guard wanted != spans?.endpoint else { return }
         spans = wanted.map { endpoint in
-            let source = SpanEmitter(
+            let source = SpanSourceInstance(
                 workload: workload, version: configuration.effectiveVersion, instance: instance)
             return SpanExporter(endpoint, source: source, on: loop) { [logger] in logger.warning("\($0)") }
         }

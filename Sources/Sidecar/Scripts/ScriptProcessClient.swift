@@ -69,7 +69,7 @@ final class ScriptProcessClient: ScriptEngine {
             switch answer.kind {
             case "K": return nil
             case "X": return ScriptProcessClient.errorMessage(answer.body)
-            default: throw protocolFailure(answer.kind, answer.body)
+            default: throw failureForMessage(kind: answer.kind, body: answer.body)
             }
         } catch {
             stopProcess()
@@ -85,7 +85,7 @@ final class ScriptProcessClient: ScriptEngine {
         do throws(Failure) {
             try beginScript()
             try send("B", body)
-            let answer = try serveScriptCalls { _, _ in [] }
+            let answer = try executeCommandsUntilScriptEnds { _, _ in [] }
             if answer.first == UInt8(ascii: "-") {
                 return .refused(ScriptProcessClient.errorMessage(Array(answer.dropFirst().dropLast(2))))
             }
@@ -125,7 +125,7 @@ final class ScriptProcessClient: ScriptEngine {
         do throws(Failure) {
             try beginScript()
             try send(kind, body)
-            return try serveScriptCalls(call)
+            return try executeCommandsUntilScriptEnds(using: call)
         } catch {
             stopProcess()
             return Array("-ERR \(error.reason)\r\n".utf8)
@@ -133,8 +133,8 @@ final class ScriptProcessClient: ScriptEngine {
     }
 
     /// Executes the script's Redis commands with `call` until the script finishes, and returns its reply.
-    private func serveScriptCalls(
-        _ call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
+    private func executeCommandsUntilScriptEnds(
+        using call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) throws(Failure) -> [UInt8] {
         var lines = 0
         while true {
@@ -149,7 +149,7 @@ final class ScriptProcessClient: ScriptEngine {
                 log(Int(body.first ?? 48) - 48, ScriptProcessClient.sanitizedLine(body.dropFirst()))
             case "D": return body
             case "X": return Array("-\(ScriptProcessClient.sanitizedLine(body[...]))\r\n".utf8)
-            default: throw protocolFailure(kind, body)
+            default: throw failureForMessage(kind: kind, body: body)
             }
         }
     }
@@ -165,7 +165,7 @@ final class ScriptProcessClient: ScriptEngine {
     }
 
     /// Returns the error for a failure report or an unexpected message from the script process.
-    private func protocolFailure(_ kind: Unicode.Scalar, _ body: [UInt8]) -> Failure {
+    private func failureForMessage(kind: Unicode.Scalar, body: [UInt8]) -> Failure {
         Failure(
             kind == "F"
                 ? ScriptProcessClient.sanitizedLine(body[...])
@@ -227,20 +227,20 @@ final class ScriptProcessClient: ScriptEngine {
                 Glibc.send(
                     channel, $0.baseAddress! + offset, $0.count - offset, Int32(MSG_NOSIGNAL))
             }
-            if sent > 0 { offset += sent } else { try checkDeadline() }
+            if sent > 0 { offset += sent } else { try throwOnIOErrorOrTimeout() }
         }
     }
 
     private func receive() throws(Failure) -> (kind: Unicode.Scalar, body: [UInt8]) {
-        let head = try read(5)
+        let head = try readFromScriptProcess(exactly: 5)
         let count = head.prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
         guard count >= 1, count <= Limits.scriptMessageMaximum else {
             throw Failure("script aborted: invalid message size of \(count) bytes")
         }
-        return (Unicode.Scalar(head[4]), try read(count - 1))
+        return (Unicode.Scalar(head[4]), try readFromScriptProcess(exactly: count - 1))
     }
 
-    private func read(_ count: Int) throws(Failure) -> [UInt8] {
+    private func readFromScriptProcess(exactly count: Int) throws(Failure) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
         var offset = 0
         while offset < count {
@@ -249,13 +249,13 @@ final class ScriptProcessClient: ScriptEngine {
             }
             if got == 0 { throw Failure("script aborted: the script process exited") }
             if got > 0 { offset += got }
-            if got < 0 || offset < count || count == 5 { try checkDeadline(after: got) }
+            if got < 0 || offset < count || count == 5 { try throwOnIOErrorOrTimeout(syscallResult: got) }
         }
         return bytes
     }
 
     /// Throws if the last system call failed fatally or the script's deadline has passed. Also calls `meanwhile`.
-    private func checkDeadline(after result: Int = -1) throws(Failure) {
+    private func throwOnIOErrorOrTimeout(syscallResult result: Int = -1) throws(Failure) {
         if result < 0, errno != EINTR, errno != EAGAIN {
             throw Failure(SystemError("script process"))
         }

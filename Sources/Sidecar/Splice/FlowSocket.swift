@@ -8,7 +8,7 @@
 //                                                once the socket has accepted them
 //
 //   A FIN is forwarded and leaves the other direction open. Any other close resets both workloads, after the data that was sent
-//   before it: a failed socket is drained first, and a peer's reset goes through a `ClosingSocket`. Only a cut by the policy is
+//   before it: a failed socket is drained first, and a peer's reset goes through a `LingeringSocket`. Only a cut by the policy is
 //   immediate.
 //
 //   Data that the workload sends before its flow has a stream stays in the socket. Readiness is edge-triggered, so `hasInput`
@@ -23,23 +23,23 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-final class FlowSocket: ConnectionFlow, SocketHandler {
+final class FlowSocket: TCPFlowHandler, SocketHandler {
     let handle: FlowHandle
     let isOutbound: Bool
     /// The user-space stack's connection that the socket leads to, or nil for a direct kernel connection.
-    var stack: StackConnection?
+    var stack: UserSpaceStackConnection?
     /// The bytes to send to the peer before the socket's data, such as a PROXY protocol header.
     var preface: [UInt8] = []
     /// Whether the socket's descriptor may be handed over to the callee's sidecar. False for a non-TCP socket, because after the
     /// handover this sidecar couldn't count the socket's bytes or reset it.
     var isLendable = true
-    private unowned let owner: any FlowOwner
+    private unowned let owner: any FlowHandlerOwner
     private let events: SocketEventDispatcher
     /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
 
     /// The link to the peer, or nil while the flow waits for its callee.
-    private var link: (any StreamLink)?
+    private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
 
     private var isLinkReady = false
@@ -59,7 +59,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     /// Whether all of the peer's data, and its FIN, have been written to the workload.
     private var isOutputShut = false
     /// The deadline for forwarding the remaining data after the workload has reset its connection; otherwise nil.
-    private var resetDeadline: ProgressDeadline?
+    private var resetDeadline: TransferStallTimeout?
     /// The errno of a failed write, saved because the write clears the socket's error.
     private var writeError: Int32 = 0
     /// Whether the user-space stack saw a FIN, rather than a reset, from the workload. Nil until the stack reports either.
@@ -75,7 +75,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
 
     /// Creates a flow that takes ownership of `socket`, which must be connected, non-blocking and set to reset on close.
     init(
-        _ socket: Int32, handle: FlowHandle, owner: any FlowOwner, events: SocketEventDispatcher,
+        _ socket: Int32, handle: FlowHandle, owner: any FlowHandlerOwner, events: SocketEventDispatcher,
         isOutbound: Bool = true
     ) {
         self.socket = socket
@@ -94,7 +94,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     func startWatching() {
         guard socket >= 0 else { return }
         isWatched = events.watchEdgeTriggered(socket, for: self, includingWritability: watchesRoom)
-        if !isWatched { resetStream() }
+        if !isWatched { resetStreamAndAbortSocket() }
     }
 
     /// Whether the socket can be handed over to another sidecar now. The flow must be open, `isLendable` and not yet attached to
@@ -111,7 +111,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         return socket
     }
 
-    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
@@ -121,7 +121,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         if first.isEmpty || link.write(ByteBuffer(bytes: first), on: stream) { streamDidBecomeWritable() }
     }
 
-    func cut(_ reason: CloseReason) {
+    func cut(reason: CloseReason) {
         isOver = true
         link = nil
         closeSocket(after: reason)
@@ -133,14 +133,14 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard socket >= 0, !isOver else { return }
         if events & SocketEventDispatcher.output != 0, isAwaitingRoom {
             isAwaitingRoom = false
-            flush()
+            writeBufferedDataToSocket()
         }
         if events & ~SocketEventDispatcher.output != 0 { hasInput = true }
         if events & (SocketEventDispatcher.ended | SocketEventDispatcher.urgent) != 0 {
             readsUntilEmpty = true
         }
         if events & SocketEventDispatcher.failed != 0, socket >= 0, Socket.hasFailed(socket) {
-            handleWorkloadReset()
+            handleResetFromWorkload()
         }
         forwardInputToPeer()
     }
@@ -150,7 +150,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         guard !isOver else { return }
         if isStackEndClean == nil { isStackEndClean = isClean }
         if isAwaitingStack { handleInputEnd(isClean: isClean) }
-        if !isClean { handleWorkloadReset() }
+        if !isClean { handleResetFromWorkload() }
     }
 
     /// Reads from the socket and writes to the link, while there is input and the link has room.
@@ -190,47 +190,47 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         }
         isAwaitingStack = false
         isInputOver = true
-        if isClean { link?.finishStream(stream) }
-        if !isClean { handleWorkloadReset() }
-        if wasResetByWorkload { resetIfDelivered() } else { endIfFinished() }
+        if isClean { link?.finishSending(on: stream) }
+        if !isClean { handleResetFromWorkload() }
+        if wasResetByWorkload { resetStreamIfDataDelivered() } else { closeIfBothDirectionsFinished() }
     }
 
     // MARK: Handling a reset by the workload
 
-    private func handleWorkloadReset() {
+    private func handleResetFromWorkload() {
         guard !isOver, !wasResetByWorkload else { return }
         resetDeadline = .forDataBeforeReset(at: .current())
         output = []
         hasInput = true
         readsUntilEmpty = true
         forwardInputToPeer()
-        pollPendingReset()
+        pollUntilStreamCanBeReset()
     }
 
-    private func pollPendingReset() {
-        resetIfDelivered()
+    private func pollUntilStreamCanBeReset() {
+        resetStreamIfDataDelivered()
         guard !isOver else { return }
         let now = MonotonicTime.current()
         // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
         guard link == nil || resetDeadline?.checkExpiry(remainingWork: undeliveredByteCount, at: now) == nil
         else {
-            return resetStream()
+            return resetStreamAndAbortSocket()
         }
         events.schedule(after: resetDeadline?.nextCheckDelay(at: now) ?? .milliseconds(10)) { [weak self] in
-            self?.pollPendingReset()
+            self?.pollUntilStreamCanBeReset()
         }
     }
 
     /// Resets the stream once all data has been delivered. If the stream were reset before the callee's program accepted it, the
     /// callee would discard the data.
-    private func resetIfDelivered() {
+    private func resetStreamIfDataDelivered() {
         guard !isOver, isInputOver || link == nil, undeliveredByteCount == 0 else { return }
-        resetStream()
+        resetStreamAndAbortSocket()
     }
 
-    private func resetStream() {
+    private func resetStreamAndAbortSocket() {
         link?.resetStream(stream, .workloadReset)
-        end(.workloadReset)
+        markEndedAndNotifyOwner(reason: .workloadReset)
         abortSocket()
     }
 
@@ -248,7 +248,7 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
             return false
         }
         link.resetStream(stream, .finished)
-        end(.finished)
+        markEndedAndNotifyOwner(reason: .finished)
         abortSocket()
         return true
     }
@@ -268,14 +268,14 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         output.append(bytes)
     }
 
-    func receivedBatchDidEnd() { if !isAwaitingRoom { flush() } }
+    func flushReceivedPayload() { if !isAwaitingRoom { writeBufferedDataToSocket() } }
 
     func receiveDatagram(_ bytes: ByteBuffer) {}
 
     func receiveEndOfStream() {
         guard !isOver else { return }
         peerEnded = true
-        receivedBatchDidEnd()
+        flushReceivedPayload()
     }
 
     func receiveReset(_ reason: CloseReason) {
@@ -283,24 +283,24 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         // Close the socket before ending the flow. Delivering the remaining data needs the flow's authorization, which `owner`
         // discards when the flow ends.
         closeSocket(after: reason)
-        end(reason)
+        markEndedAndNotifyOwner(reason: reason)
     }
 
     /// Writes the buffered data to the socket, returns credit to the peer for it, and forwards the peer's FIN once all is written.
-    private func flush() {
+    private func writeBufferedDataToSocket() {
         guard socket >= 0, !isOver, !wasResetByWorkload else { return }
         var sent = 0
         while !output.isEmpty {
             let count = SocketEventDispatcher.send(&output, to: socket, isLast: peerEnded)
             if count < 0 {
                 writeError = errno
-                return handleWorkloadReset()
+                return handleResetFromWorkload()
             }
             if count == 0 { break }
             sent += count
         }
         if sent > 0 { link?.reportConsumedBytes(sent, on: stream) }
-        if output.isEmpty { forwardPeerFINIfReady() } else { waitUntilWritable() }
+        if output.isEmpty { forwardPeerFINIfReceived() } else { waitUntilWritable() }
     }
 
     private func waitUntilWritable() {
@@ -310,26 +310,26 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
         if isWatched { events.rearm(socket, includingWritability: true) }
     }
 
-    private func forwardPeerFINIfReady() {
+    private func forwardPeerFINIfReceived() {
         guard peerEnded, !isOutputShut, !isOver else { return }
         isOutputShut = true
         if let stack { stack.forwardEOFAsFIN() } else { Socket.setResetOnClose(socket, false) }
         // Skip the shutdown if the workload has also finished, because the close that follows sends the FIN.
         if !isInputOver { shutdown(socket, Int32(SHUT_WR)) }
-        endIfFinished()
+        closeIfBothDirectionsFinished()
     }
 
     // MARK: Closing
 
-    private func endIfFinished() {
+    private func closeIfBothDirectionsFinished() {
         guard isInputOver, isOutputShut, !isOver else { return }
-        end(.finished)
+        markEndedAndNotifyOwner(reason: .finished)
         events.removeHandler(socket)
         close(socket)
         socket = -1
     }
 
-    private func end(_ reason: CloseReason) {
+    private func markEndedAndNotifyOwner(reason: CloseReason) {
         guard !isOver else { return }
         isOver = true
         link = nil
@@ -340,15 +340,16 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func closeSocket(after reason: CloseReason) {
         guard socket >= 0 else { return }
         guard !wasResetByWorkload,
-            let remainder = ClosingSocket.RemainingData(output, hasEnd: peerEnded, after: reason)
+            let remainder = LingeringSocket.UndeliveredData(output, hasEnd: peerEnded, after: reason)
         else {
             return abortSocket()
         }
         if isWatched { events.unwatch(socket) }
-        let closing = ClosingSocket(socket, remainder, isFinished: isOutputShut, stack: stack, events: events)
+        let closing = LingeringSocket(
+            socket, remainder, isFinished: isOutputShut, stack: stack, events: events)
         socket = -1
         output = []
-        owner.deliverRemainingData(closing, of: handle)
+        owner.deliverRemainingData(through: closing, of: handle)
     }
 
     /// Resets the socket, so that unsent data is dropped and the workload gets ECONNRESET.

@@ -11,19 +11,19 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
+final class PassedSocketFlow: TCPFlowHandler, FlowByteCountSource {
     let handle: FlowHandle
-    private unowned let owner: any FlowOwner
+    private unowned let owner: any FlowHandlerOwner
     /// The socket's descriptor, or -1 once it is closed.
     private(set) var socket: Int32
-    private var link: (any StreamLink)?
+    private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
     private var account: PassedSocketReport?
     /// The final byte counts.
     private var counted: (sent: UInt64, received: UInt64)?
 
     /// Creates a flow that takes ownership of `socket`, the workload's connection.
-    init(_ socket: Int32, handle: FlowHandle, owner: any FlowOwner) {
+    init(_ socket: Int32, handle: FlowHandle, owner: any FlowHandlerOwner) {
         self.socket = socket
         self.handle = handle
         self.owner = owner
@@ -32,7 +32,7 @@ final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
     deinit { if socket >= 0 { close(socket) } }
 
     /// Attaches the flow to its stream. Must be called before the socket is passed to the callee's sidecar.
-    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         self.link = link
         self.stream = stream
         // Clear the socket's reset-on-close option if the peer sidecar runs an earlier release. Such a peer would assume that
@@ -40,7 +40,7 @@ final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
         if !link.finishesStreams { Socket.setResetOnClose(socket, false) }
     }
 
-    func cut(_ reason: CloseReason) {
+    func cut(reason: CloseReason) {
         guard socket >= 0 else { return }
         counted = counted ?? byteCounts()
         link = nil
@@ -105,6 +105,6 @@ final class PassedSocketFlow: ConnectionFlow, FlowByteCountSource {
     func receiveReset(_ reason: CloseReason) {
         guard socket >= 0 else { return }
         owner.flowEnded(self, reason)
-        cut(reason)
+        cut(reason: reason)
     }
 }

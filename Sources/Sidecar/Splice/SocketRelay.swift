@@ -6,7 +6,7 @@
 //              ◀─└────────────┘◀──
 //
 //   Data that one side can't accept is buffered, and the other side isn't read meanwhile. A FIN is forwarded. If one side fails,
-//   its remaining data is read, and a `ClosingSocket` delivers it to the other side before the reset.
+//   its remaining data is read, and a `LingeringSocket` delivers it to the other side before the reset.
 
 import Glibc
 import NIOCore
@@ -15,7 +15,7 @@ import Transport
 
 protocol SocketRelayDelegate: AnyObject {
     /// Called before `count` bytes are forwarded. Returns false to stop the relay instead.
-    func relay(admits count: Int, from side: SocketRelay.Side) -> Bool
+    func relayShouldForward(byteCount count: Int, from side: SocketRelay.Side) -> Bool
     /// Called when both directions have ended with a FIN. The sockets are still open.
     func relayFinished()
     /// Called when one side has failed and the relay has stopped. The sockets are still open.
@@ -65,7 +65,7 @@ final class SocketRelay {
         caller.relay = self
     }
 
-    func start(caller socket: Int32) {
+    func startForwarding(callerSocket socket: Int32) {
         caller.descriptor = socket
         // Assume that input is waiting, because a client usually sends first and its data arrives with the connection.
         caller.hasInput = true
@@ -77,7 +77,7 @@ final class SocketRelay {
         }
     }
 
-    private func other(than side: Side) -> Side { side === caller ? callee : caller }
+    private func oppositeSide(of side: Side) -> Side { side === caller ? callee : caller }
 
     // MARK: Forwarding data
 
@@ -86,7 +86,7 @@ final class SocketRelay {
         // Retain the delegate, because it may end its flow and be released during any callback.
         let owner: any SocketRelayDelegate = delegate
         defer { withExtendedLifetime(owner) {} }
-        let to: Side = other(than: from)
+        let to: Side = oppositeSide(of: from)
         if happened & SocketEventDispatcher.failed != 0, Socket.hasFailed(from.descriptor) {
             return fail(from, 0)
         }
@@ -116,9 +116,11 @@ final class SocketRelay {
             let count = recv(from.descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT))
             if count > 0 {
                 passed += count
-                events.recordBytesRead(count)
+                events.countBytesForBusyPolling(count)
                 if count < room.count, !from.readsUntilEmpty { from.hasInput = false }
-                guard delegate.relay(admits: count, from: from) else { return stop() }
+                guard delegate.relayShouldForward(byteCount: count, from: from) else {
+                    return stopForwarding()
+                }
                 let isLast = from.readsUntilEmpty && count < room.count && from.hasShutDown
                 writeOrBuffer(UnsafeRawBufferPointer(rebasing: room[..<count]), to: to, isLast: isLast)
             } else if count == 0 {
@@ -136,7 +138,7 @@ final class SocketRelay {
     /// Writes `bytes` to `side`, buffering what doesn't fit. If `isLast` is true, a FIN follows immediately and is sent in the
     /// same packet.
     private func writeOrBuffer(_ bytes: UnsafeRawBufferPointer, to side: Side, isLast: Bool) {
-        let flags = SocketEventDispatcher.sendFlags(isLast: isLast)
+        let flags = SocketEventDispatcher.sendFlags(finFollows: isLast)
         let sent = send(side.descriptor, bytes.baseAddress, bytes.count, flags)
         guard sent < bytes.count else { return }
         guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return fail(side, errno) }
@@ -165,11 +167,11 @@ final class SocketRelay {
 
     private func fail(_ side: Side, _ error: Int32) {
         guard isMoving else { return }
-        stop()
+        stopForwarding()
         delegate.relayFailed(at: side, error: error)
     }
 
-    private func stop() {
+    private func stopForwarding() {
         isMoving = false
         for side in [caller, callee] where side.isWatched {
             side.isWatched = false
@@ -177,27 +179,27 @@ final class SocketRelay {
         }
     }
 
-    /// Stops the relay, drains `source`, and moves the other socket into a `ClosingSocket`.
+    /// Stops the relay, drains `source`, and moves the other socket into a `LingeringSocket`.
     ///
     /// - Parameters:
     ///   - error: the errno that was read from `source`, or 0.
     ///   - isReset: whether to end with a reset even if the stream is complete.
-    /// - Returns: the `ClosingSocket`, not yet started, or nil if the delegate rejects the remaining data.
-    func detachRemainingData(of source: Side, error: Int32, isReset: Bool) -> ClosingSocket? {
-        stop()
-        let sink: Side = other(than: source)
+    /// - Returns: the `LingeringSocket`, not yet started, or nil if the delegate rejects the remaining data.
+    func stopAndHandOffRemainingData(of source: Side, error: Int32, isReset: Bool) -> LingeringSocket? {
+        stopForwarding()
+        let sink: Side = oppositeSide(of: source)
         let rest: (bytes: [UInt8], hasEnd: Bool) =
             source.hasEnded
             ? ([], true) : Socket.readAvailableBytes(from: source.descriptor, afterError: error)
         guard sink.descriptor >= 0,
-            rest.bytes.isEmpty || delegate.relay(admits: rest.bytes.count, from: source)
+            rest.bytes.isEmpty || delegate.relayShouldForward(byteCount: rest.bytes.count, from: source)
         else { return nil }
         let bytes: [ByteBuffer] = [ByteBuffer(bytes: sink.unsent.pending), ByteBuffer(bytes: rest.bytes)]
-        let remainder = ClosingSocket.RemainingData(
+        let remainder = LingeringSocket.UndeliveredData(
             bytes: bytes.filter { $0.readableBytes > 0 }, hasEnd: rest.hasEnd,
             isReset: isReset || !rest.hasEnd)
         defer { sink.descriptor = -1 }
-        return ClosingSocket(sink.descriptor, remainder, isFinished: source.hasEnded, events: events)
+        return LingeringSocket(sink.descriptor, remainder, isFinished: source.hasEnded, events: events)
     }
 
     /// Closes the sockets that the relay still owns. If `isReset` is false, a socket is reset only if no FIN has been forwarded to it.
@@ -213,7 +215,7 @@ final class SocketRelay {
                 events.removeHandler(side.descriptor)
             }
             side.isWatched = false
-            if isReset || !other(than: side).hasEnded { Socket.setResetOnClose(side.descriptor) }
+            if isReset || !oppositeSide(of: side).hasEnded { Socket.setResetOnClose(side.descriptor) }
             Glibc.close(side.descriptor)
             side.descriptor = -1
         }

@@ -14,22 +14,22 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
+final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
     let handle: FlowHandle
     private let permit: FlowPermit
-    private unowned let owner: any FlowOwner
+    private unowned let owner: any FlowHandlerOwner
     private let relay: SocketRelay
-    private var link: (any StreamLink)?
+    private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
     /// The socket that is still delivering the remaining data of a program that has reset its connection.
-    private var closing: (socket: ClosingSocket, isCallee: Bool)?
+    private var closing: (socket: LingeringSocket, isCallee: Bool)?
     /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
 
     /// Creates a flow that takes ownership of `socket`, the connection to the callee, which must be non-blocking and set to reset
     /// on close.
     init(
-        _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowOwner,
+        _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowHandlerOwner,
         events: SocketEventDispatcher
     ) {
         self.handle = handle
@@ -39,7 +39,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.delegate = self
     }
 
-    func attachToStream(_ link: any StreamLink, _ stream: StreamID) {
+    func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         self.link = link
         self.stream = stream
     }
@@ -49,12 +49,12 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
             close(descriptor)
             return
         }
-        relay.start(caller: descriptor)
+        relay.startForwarding(callerSocket: descriptor)
     }
 
     // MARK: SocketRelayDelegate conformance
 
-    func relay(admits count: Int, from side: SocketRelay.Side) -> Bool {
+    func relayShouldForward(byteCount count: Int, from side: SocketRelay.Side) -> Bool {
         // Don't check the flow's permit (its right to move bytes) once the flow is over, because `SidecarCore` has already
         // revoked the permit. `owner` authorizes the remaining data separately.
         guard !isOver else { return true }
@@ -77,7 +77,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
-        guard let socket = relay.detachRemainingData(of: side, error: error, isReset: true) else {
+        guard let socket = relay.stopAndHandOffRemainingData(of: side, error: error, isReset: true) else {
             return end(.workloadReset)
         }
         closing = (socket, isCaller)
@@ -125,22 +125,25 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         relay.close(isReset: reason != .finished)
     }
 
-    func cut(_ reason: CloseReason) {
+    func cut(reason: CloseReason) {
         guard !isOver else { return }
         isOver = true
         link = nil
-        if let socket = remainderForCallee(after: reason) { owner.deliverRemainingData(socket, of: handle) }
+        if let socket = takeSocketWithUndeliveredData(closeReason: reason) {
+            owner.deliverRemainingData(through: socket, of: handle)
+        }
         closing.take()?.socket.abort()
         relay.close(isReset: !reason.allowsDelivery)
     }
 
     /// Returns a socket that delivers the client's remaining data to the callee, because the client may have exited with data
     /// still in transit. Returns nil if `reason` forbids delivery or the client's socket is gone.
-    private func remainderForCallee(after reason: CloseReason) -> ClosingSocket? {
+    private func takeSocketWithUndeliveredData(closeReason reason: CloseReason) -> LingeringSocket? {
         guard reason.allowsDelivery else { return nil }
         if let closing { return closing.isCallee ? self.closing.take()?.socket : nil }
         guard relay.caller.descriptor >= 0 else { return nil }
-        return relay.detachRemainingData(of: relay.caller, error: 0, isReset: reason == .workloadReset)
+        return relay.stopAndHandOffRemainingData(
+            of: relay.caller, error: 0, isReset: reason == .workloadReset)
     }
 
     // MARK: Receiving from the peer
@@ -154,7 +157,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         guard !isOver else { return }
         // Call `cut` before `flowEnded`. `cut` needs the flow's authorization to deliver the remaining data, and `owner` discards
         // that authorization in `flowEnded`.
-        cut(reason)
+        cut(reason: reason)
         owner.flowEnded(self, reason)
     }
 }

@@ -17,8 +17,8 @@ final class BusyScriptHandler {
     private static let reply: [UInt8] = Array("-\(ClientsWaitingForScript.refusal)\r\n".utf8)
 
     private let loop: StateEventLoop
-    private let reporter: StateReporter
-    private let pulse: StateKeepalive?
+    private let reporter: StateProcessReportSender
+    private let pulse: StateThreadKeepalive?
     /// When the first script of the current event loop iteration started.
     private var since: MonotonicTime?
     private var noticedAt: MonotonicTime?
@@ -26,7 +26,7 @@ final class BusyScriptHandler {
     /// The sidecar's requests that were read while a script was running, in order.
     private(set) var postponed: ArraySlice<StateProcessRequest> = []
 
-    init(loop: StateEventLoop, reporter: StateReporter, pulse: StateKeepalive?) {
+    init(loop: StateEventLoop, reporter: StateProcessReportSender, pulse: StateThreadKeepalive?) {
         self.loop = loop
         self.reporter = reporter
         self.pulse = pulse
@@ -40,11 +40,12 @@ final class BusyScriptHandler {
         nextLook = now + BusyScriptHandler.lookInterval
         if noticedAt.map({ now - $0 >= BusyScriptHandler.noticeInterval }) ?? true {
             noticedAt = now
-            notifyFollowers(duration)
+            sendScriptBusyNotices(runningFor: duration)
         }
         guard duration >= Limits.scriptBusyDuration else { return }
         readSidecarRequests()
-        var sockets: [Poll.Source] = loop.idleSockets(clients.isIdle).map(Poll.Source.input)
+        var sockets: [Poll.Source] = loop.acceptPendingAndListIdleSockets(isIdle: clients.isIdle).map(
+            Poll.Source.input)
         Poll.wait(for: &sockets, milliseconds: 0)
         for socket in sockets where socket.isReady { replyBusy(socket.descriptor) }
     }
@@ -53,17 +54,17 @@ final class BusyScriptHandler {
         since = nil
         guard noticedAt != nil else { return }
         noticedAt = nil
-        notifyFollowers(nil)
+        sendScriptBusyNotices(runningFor: nil)
     }
 
-    func takePostponedRequest() -> StateProcessRequest? {
+    func dequeuePostponedSidecarRequest() -> StateProcessRequest? {
         // Reset the empty slice, because it would otherwise retain all of its former elements.
         defer { if postponed.isEmpty { postponed = [] } }
         return postponed.popFirst()
     }
 
-    private func notifyFollowers(_ duration: MonotonicTime.Duration?) {
-        for (replica, message) in pulse?.scriptBusyNotices(runningFor: duration) ?? [] {
+    private func sendScriptBusyNotices(runningFor duration: MonotonicTime.Duration?) {
+        for (replica, message) in pulse?.busyNoticesForRunningScript(duration: duration) ?? [] {
             reporter.send(.send(message, to: replica))
         }
     }
@@ -75,7 +76,7 @@ final class BusyScriptHandler {
             switch try? StateProcessRequest(frame) {
             case .adopt(let address)?:
                 if let socket = reporter.channel.takeDescriptor() {
-                    loop.addConnectionLater(socket, from: address)
+                    loop.deferAddingConnection(socket, from: address)
                 }
             case .listen?: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
             case let request?: postponed.append(request)

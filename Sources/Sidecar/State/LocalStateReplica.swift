@@ -13,8 +13,8 @@ import Workloads
 
 /// This instance's replica of `state.mesh`: its directory, its process, and its messages to other replicas.
 final class LocalStateReplica {
-    private let driver: Driver
-    private var stateSlot: ReplicaDirectorySlot?
+    private let driver: SidecarDriver
+    private var stateSlot: LockedReplicaDirectory?
     /// How this replica creates or joins the consensus group of a strongly consistent state; nil for an eventual state.
     private var bootstrap: RaftGroupFile.StartupRole?
     private(set) var isLeader = false
@@ -23,7 +23,7 @@ final class LocalStateReplica {
     /// Whether the state store is still loading its files and the launch is still waiting for that.
     private(set) var isLoading = false
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Whether the state is strongly consistent, or this replica is a witness in such a group.
     var isStrong: Bool { bootstrap != nil }
@@ -37,7 +37,7 @@ final class LocalStateReplica {
     func acquireDataDirectory() throws(SystemError) {
         guard driver.core.configuration.hasState else { return }
         let directory = driver.paths.stateDataDirectory(driver.workload)
-        let slot = try ReplicaDirectorySlot.acquire(in: directory)
+        let slot = try LockedReplicaDirectory.lockFirstFreeDirectory(in: directory)
         stateSlot = slot
         state = StateProcessController(
             directory: slot.directory, sockets: driver.socketEvents,
@@ -77,7 +77,7 @@ final class LocalStateReplica {
         else { return }
         let founds: UInt64? = if case .founds(let group) = bootstrap { group } else { nil }
         state.sendSettings(
-            StateProcessSettings(
+            StateStoreProcessSettings(
                 workload: driver.workload.description, path: stateSlot.directory.path,
                 replica: stateSlot.name,
                 group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
@@ -90,15 +90,15 @@ final class LocalStateReplica {
         // After the timeout the workload starts while the log is still loading, and its first command blocks.
         driver.socketEvents.schedule(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
             [unowned self] in
-            finishLoading()
+            markStateLoaded()
         }
     }
 
     private func handle(_ event: StateProcessController.Event) {
         switch event {
         case .report(let report): handle(report)
-        case .listens(let listens): driver.submit(listens ? .stateBegan : .stateEnded)
-        case .ended(let why): handleExit(why)
+        case .listens(let listens): driver.submitToCore(listens ? .stateBegan : .stateEnded)
+        case .ended(let why): handleStateProcessExit(reason: why)
         case .lost(let why):
             // Exit, so that the launcher starts a replacement sidecar.
             driver.logErrorAndFailStartup("cannot save the state: \(why)")
@@ -108,11 +108,11 @@ final class LocalStateReplica {
 
     private func handle(_ report: StateProcessReport) {
         switch report {
-        case .send(let message, let replica): driver.submit(.replicate(message, to: replica))
+        case .send(let message, let replica): driver.submitToCore(.replicate(message, to: replica))
         case .published(let channel, let text): driver.channels.publish((channel, text))
         case .opened:
             stateTrouble = nil
-            finishLoading()
+            markStateLoaded()
         case .leads(let leads):
             isLeader = leads
             // Mark the group as created, because a replica that has become leader has stored the group on disk.
@@ -128,7 +128,7 @@ final class LocalStateReplica {
 
     /// Handles the exit of the state process. During startup this fails the launch. Later, the program only loses its connections
     /// to the state store.
-    private func handleExit(_ why: String?) {
+    private func handleStateProcessExit(reason why: String?) {
         isLeader = false
         let text =
             why.map { "cannot save the state: \($0)" } ?? "the state process crashed or was killed"
@@ -143,7 +143,7 @@ final class LocalStateReplica {
 
     /// Tells the state process that this replica is leaving. Other replicas may still need this replica, so `isLeader` stays true
     /// until the state process reports otherwise.
-    func announceDeparture() {
+    func tellStateProcessToLeave() {
         guard let state else { return }
         isLeader = true
         state.send(.leave)
@@ -170,10 +170,10 @@ final class LocalStateReplica {
         }
     }
 
-    private func finishLoading() {
+    private func markStateLoaded() {
         guard isLoading else { return }
         isLoading = false
-        driver.becomeReadyIfPossible()
+        driver.reportReadyIfStartupComplete()
     }
 
     func listenForClients() {
@@ -183,7 +183,7 @@ final class LocalStateReplica {
             return driver.tap.addListener(driver.range.stateEndpoint.address, VirtualAddressRange.statePort)
         }
         do {
-            let socket = try driver.dials.meshListeners.open(driver.range.stateEndpoint)
+            let socket = try driver.dials.meshListeners.claimOrBindSocket(at: driver.range.stateEndpoint)
             state.listen(socket)
         } catch {
             driver.logger.error("cannot listen on state.mesh: \(error)")

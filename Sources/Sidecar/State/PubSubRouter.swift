@@ -32,7 +32,7 @@ final class PubSubRouter: LoopIterationEndHandler {
         var denied: UInt64 = 0
     }
 
-    private unowned let driver: Driver
+    private unowned let driver: SidecarDriver
     private(set) var subscribers: [FlowHandle: SubscriberStream] = [:]
     private(set) var publishers: [FlowHandle: PublisherStream] = [:]
     /// The accumulated counts of streams that have closed.
@@ -42,12 +42,12 @@ final class PubSubRouter: LoopIterationEndHandler {
     /// The messages published during this event loop iteration, which are sent to all subscribers at its end.
     private var published: [Message] = []
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     var counts: MessageCounts {
         var counts = past
-        for stream in subscribers.values { counts.add(stream) }
-        for stream in publishers.values { counts.add(stream) }
+        for stream in subscribers.values { counts.addCounts(ofSubscriber: stream) }
+        for stream in publishers.values { counts.addCounts(ofPublisher: stream) }
         return counts
     }
 
@@ -58,20 +58,21 @@ final class PubSubRouter: LoopIterationEndHandler {
     ) {
         guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
         else {
-            return driver.submit(.flowEnded(id, .sessionLost))
+            return driver.submitToCore(.flowEnded(id, .sessionLost))
         }
         let configuration = driver.core.configuration
         let end = SubscriberStream(
             id, peer,
-            ChannelSender(permitted: configuration.channelPatterns(of: configuration.publishes, for: peer)),
+            PubSubMessageSender(
+                permitted: configuration.channelPatterns(of: configuration.publishes, for: peer)),
             hub: self)
         guard let stream = link.openStream(open, permit: permit, handler: end) else {
-            return driver.submit(.flowEnded(id, .limit))
+            return driver.submitToCore(.flowEnded(id, .limit))
         }
         end.attachToStream(link, stream)
         subscribers[id] = end
-        driver.replica.state?.setHasSubscribers(true)
-        driver.submit(.streamOpened(id, stream))
+        driver.replica.state?.setHasChannelSubscribers(true)
+        driver.submitToCore(.streamOpened(id, stream))
     }
 
     func publish(_ message: Message) {
@@ -90,35 +91,36 @@ final class PubSubRouter: LoopIterationEndHandler {
     func acceptPublisher(_ id: FlowHandle, on linkID: LinkID, _ stream: StreamID, _ permit: FlowPermit) {
         guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
         else {
-            return driver.submit(.deliveryFailed(id, .sessionLost))
+            return driver.submitToCore(.deliveryFailed(id, .sessionLost))
         }
         let configuration = driver.core.configuration
         let end = PublisherStream(
             id, peer,
-            ChannelReceiver(wanted: configuration.channelPatterns(of: configuration.subscribes, for: peer)),
+            PubSubMessageReceiver(
+                wanted: configuration.channelPatterns(of: configuration.subscribes, for: peer)),
             hub: self)
         publishers[id] = end
-        driver.submit(.delivered(id))
+        driver.submitToCore(.delivered(id))
         end.attachToStream(link, stream)
         link.attachStream(stream, permit: permit, handler: end)
         end.sendSubscriptions()
     }
 
     /// Delivers messages to the program's subscribers. `done` is called on the event loop once the state process has handled them.
-    func deliver(_ messages: [Message], done: @escaping () -> Void) {
+    func deliverToLocalSubscribers(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.replica.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
-        state.requestRole { _ in done() }
+        state.queryReplicaRole { _ in done() }
     }
 
     // MARK: Reconfiguring and closing
 
     /// Applies the new configuration's channel lists to the open streams. The core has already closed the streams that the
     /// configuration forbids entirely.
-    func applyConfiguration() {
+    func updateStreamChannelPatterns() {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
-            stream.sender.setPermittedPatterns(
+            stream.sender.setPermittedChannelPatterns(
                 configuration.channelPatterns(of: configuration.publishes, for: stream.peer))
         }
         for stream in publishers.values {
@@ -132,31 +134,34 @@ final class PubSubRouter: LoopIterationEndHandler {
 
     /// Removes a stream that the peer has closed or corrupted, and notifies the core.
     func handleStreamEnd(_ id: FlowHandle, _ reason: CloseReason) {
-        if removeStream(id) { driver.submit(.flowEnded(id, reason)) }
+        if removeStream(id) { driver.submitToCore(.flowEnded(id, reason)) }
     }
 
     private func removeStream(_ id: FlowHandle) -> Bool {
         denials[id] = nil
         if let stream = subscribers.removeValue(forKey: id) {
-            past.add(stream)
-            if subscribers.isEmpty { driver.replica.state?.setHasSubscribers(false) }
+            past.addCounts(ofSubscriber: stream)
+            if subscribers.isEmpty { driver.replica.state?.setHasChannelSubscribers(false) }
             return true
         }
         guard let stream = publishers.removeValue(forKey: id) else { return false }
-        past.add(stream)
+        past.addCounts(ofPublisher: stream)
         return true
     }
 
     /// Returns whether the policy allows a message on `channel`. The first denial by each rule on each stream is recorded, even
     /// if the denial isn't enforced.
-    func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdictCache) -> Bool {
+    func authorizeMessage(channel: [UInt8], flow id: FlowHandle, cache verdicts: inout ChannelVerdictCache)
+        -> Bool
+    {
         guard driver.core.authorizesByChannelName else { return true }
-        return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {
+        return verdicts.isChannelAllowed(channel, in: driver.core.decisionEpoch) {
             let now = Now.current()
-            let decision = driver.core.authorizeMessage(channel: channel, on: id, at: now)
+            let decision = driver.core.authorizePubSubMessage(channel: channel, on: id, at: now)
             if let rule = decision.isAllowed ? decision.objection : decision.rule,
                 denials[id, default: []].insert(rule).inserted,
-                let record = driver.core.messageDenialRecord(of: decision, channel, on: id, at: now)
+                let record = driver.core.makeDeniedMessageFlowRecord(
+                    for: decision, channel: channel, on: id, at: now)
             {
                 driver.perform(.record(record))
             }
@@ -165,7 +170,7 @@ final class PubSubRouter: LoopIterationEndHandler {
     }
 
     func reportSlowSubscriber(_ peer: WorkloadName, on id: FlowHandle) {
-        if let record = driver.core.slowSubscriberRecord(on: id, at: Now.current()) {
+        if let record = driver.core.makeSlowSubscriberFlowRecord(on: id, at: Now.current()) {
             driver.perform(.record(record))
         }
         driver.logger.warning("subscriber \(peer) is too slow; dropping channel messages")
@@ -173,13 +178,13 @@ final class PubSubRouter: LoopIterationEndHandler {
 }
 
 extension PubSubRouter.MessageCounts {
-    mutating func add(_ stream: SubscriberStream) {
+    mutating func addCounts(ofSubscriber stream: SubscriberStream) {
         published &+= stream.sender.sent
         missed &+= stream.sender.missed
         denied &+= stream.sender.denied
     }
 
-    mutating func add(_ stream: PublisherStream) {
+    mutating func addCounts(ofPublisher stream: PublisherStream) {
         heard &+= stream.receiver.received
         unheard &+= stream.receiver.missed
         denied &+= stream.receiver.denied
@@ -189,7 +194,7 @@ extension PubSubRouter.MessageCounts {
 /// A stream that sends this workload's channel messages to a subscriber's sidecar.
 final class SubscriberStream: LocalStreamHandler {
     let peer: WorkloadName
-    var sender: ChannelSender
+    var sender: PubSubMessageSender
     private let id: FlowHandle
     private unowned let hub: PubSubRouter
     private weak var link: PeerLink?
@@ -198,7 +203,7 @@ final class SubscriberStream: LocalStreamHandler {
     private var isBehind = false
     private var verdicts = ChannelVerdictCache()
 
-    init(_ id: FlowHandle, _ peer: WorkloadName, _ sender: ChannelSender, hub: PubSubRouter) {
+    init(_ id: FlowHandle, _ peer: WorkloadName, _ sender: PubSubMessageSender, hub: PubSubRouter) {
         self.id = id
         self.peer = peer
         self.sender = sender
@@ -213,8 +218,8 @@ final class SubscriberStream: LocalStreamHandler {
     func send(_ messages: [PubSubRouter.Message]) {
         var hasMissed = false
         for message in messages {
-            let outcome = sender.enqueueIfWanted(message.text, to: message.channel) {
-                hub.isAllowed($0, on: id, &verdicts)
+            let outcome = sender.enqueueIfPermittedAndSubscribed(message.text, to: message.channel) {
+                hub.authorizeMessage(channel: $0, flow: id, cache: &verdicts)
             }
             if outcome == .missed { hasMissed = true }
         }
@@ -238,7 +243,7 @@ final class SubscriberStream: LocalStreamHandler {
     func receive(_ bytes: ByteBuffer) {
         link?.reportConsumedBytes(bytes.readableBytes, on: stream)
         do {
-            try bytes.withUnsafeReadableBytes { try sender.receive($0) }
+            try bytes.withUnsafeReadableBytes { try sender.receiveSubscriptionFrames($0) }
         } catch {
             link?.resetStream(stream, .protocolError)
             hub.handleStreamEnd(id, .protocolError)
@@ -253,14 +258,14 @@ final class SubscriberStream: LocalStreamHandler {
 /// A stream that receives channel messages from a publisher's sidecar.
 final class PublisherStream: LocalStreamHandler {
     let peer: WorkloadName
-    var receiver: ChannelReceiver
+    var receiver: PubSubMessageReceiver
     private let id: FlowHandle
     private unowned let hub: PubSubRouter
     private weak var link: PeerLink?
     private var stream = StreamID(number: 0)
     private var verdicts = ChannelVerdictCache()
 
-    init(_ id: FlowHandle, _ peer: WorkloadName, _ receiver: ChannelReceiver, hub: PubSubRouter) {
+    init(_ id: FlowHandle, _ peer: WorkloadName, _ receiver: PubSubMessageReceiver, hub: PubSubRouter) {
         self.id = id
         self.peer = peer
         self.receiver = receiver
@@ -279,10 +284,10 @@ final class PublisherStream: LocalStreamHandler {
         let count = bytes.readableBytes
         do {
             let messages = try bytes.withUnsafeReadableBytes { bytes in
-                try receiver.receive(bytes) { hub.isAllowed($0, on: id, &verdicts) }
+                try receiver.receive(bytes) { hub.authorizeMessage(channel: $0, flow: id, cache: &verdicts) }
             }
             guard !messages.isEmpty else { return returnCredit(byteCount: count) }
-            hub.deliver(messages) { self.returnCredit(byteCount: count) }
+            hub.deliverToLocalSubscribers(messages) { self.returnCredit(byteCount: count) }
         } catch {
             link?.resetStream(stream, .protocolError)
             hub.handleStreamEnd(id, .protocolError)

@@ -73,7 +73,7 @@ final class StateDiskThread: @unchecked Sendable {
     // MARK: Running on the disk thread
 
     private func run() {
-        while let jobs = waitForJobs() {
+        while let jobs = waitAndTakeQueuedJobs() {
             for job in jobs {
                 guard let directory else { continue }
                 let (outcome, duration) = StateDiskThread.perform(job, in: directory)
@@ -88,7 +88,7 @@ final class StateDiskThread: @unchecked Sendable {
     }
 
     /// Waits for and returns the queued jobs, or returns nil once the queue is closed and empty.
-    private func waitForJobs() -> [DiskJob]? {
+    private func waitAndTakeQueuedJobs() -> [DiskJob]? {
         lock.lock()
         defer { lock.unlock() }
         while queue.isEmpty {

@@ -5,7 +5,7 @@
 // A single thread exclusively owns the keyspace, the replicated store and the log, so they need no lock. That thread also reads
 // the sidecar's channel. Disk results arrive as closures in an inbox, and a byte in a pipe wakes the thread if it is asleep.
 //
-// Each iteration (turn) waits, runs the inbox, reads each readable connection once, lets the `StateLoopOwner` end the turn and
+// Each iteration (turn) waits, runs the inbox, reads each readable connection once, lets the `StateEventLoopDelegate` end the turn and
 // release replies, and then writes. While all replies are waiting for the disk, the thread waits too, so that requests arriving
 // meanwhile share one turn and the next disk sync.
 //
@@ -23,7 +23,7 @@ import SystemIO
 import Transport
 
 /// The server that handles a `StateEventLoop`'s connections. All methods are called on the loop's thread.
-protocol StateLoopOwner: AnyObject {
+protocol StateEventLoopDelegate: AnyObject {
     /// Called when the channel to the sidecar is readable.
     func readSidecarRequests()
     /// Registers a new connection and returns its ID, or returns nil to refuse it.
@@ -33,11 +33,11 @@ protocol StateLoopOwner: AnyObject {
     func setClientPaused(_ client: ClientID, _ isPaused: Bool)
     func wantsInput(from client: ClientID) -> Bool
     /// Called after a client's connection has been closed, by either side. Nothing more can be written to it.
-    func handleClientClosed(_ client: ClientID)
+    func handleClientDisconnected(_ client: ClientID)
     /// Called at the end of each loop iteration, after all available input has been delivered.
     func handleLoopIterationEnd()
     /// Performs work that was deferred until this iteration's replies were written. Returns true if `handleLoopIterationEnd` must be called again.
-    func runDeferredWork() -> Bool
+    func runWorkDeferredUntilRepliesSent() -> Bool
     /// Whether the loop may postpone reading from clients until posted work or a message from the sidecar arrives.
     var canDeferReads: Bool { get }
     /// Whether non-urgent posted work should also wake the loop immediately.
@@ -61,7 +61,7 @@ final class StateEventLoop: @unchecked Sendable {
     private let epoll: Int32
     /// The read and write ends of the pipe that wakes the thread.
     private let pipe: (Int32, Int32)
-    private var owner: (any StateLoopOwner)?
+    private var owner: (any StateEventLoopDelegate)?
     /// The connections, indexed by descriptor. The array stays dense because the kernel assigns the lowest free number.
     private var connections: [Connection?] = []
     private var clients: [ClientID: Connection] = [:]
@@ -80,7 +80,7 @@ final class StateEventLoop: @unchecked Sendable {
     private final class Connection {
         let descriptor: Int32
         let client: ClientID
-        var output = ChunkedByteQueue()
+        var output = ChunkedSendQueue()
         /// When the client last read some of its queued replies.
         var lastTaken = MonotonicTime(nanoseconds: 0)
         var events: UInt32
@@ -133,7 +133,9 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     /// Starts the loop's thread. `makeOwner` is called on that thread.
-    func start(_ makeOwner: @escaping @Sendable (StateEventLoop) -> any StateLoopOwner) throws(SystemError) {
+    func start(_ makeOwner: @escaping @Sendable (StateEventLoop) -> any StateEventLoopDelegate)
+        throws(SystemError)
+    {
         try startThread(named: "mesh-state", stackBytes: 1 << 20) {
             self.owner = makeOwner(self)
             self.run()
@@ -183,7 +185,7 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     /// Queues a connection for `addConnection`, which then runs as posted work. Use this while a script is running.
-    func addConnectionLater(_ socket: Int32, from address: String) {
+    func deferAddingConnection(_ socket: Int32, from address: String) {
         if early.isEmpty { post { self.addDeferredConnections() } }
         early.append((socket, address))
     }
@@ -195,14 +197,14 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     /// Accepts pending connections. Returns the accepted sockets, plus the sockets of idle clients that have no queued replies.
-    /// Doesn't call the `StateLoopOwner`, so this method is safe while a Redis script runs.
-    func idleSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
+    /// Doesn't call the `StateEventLoopDelegate`, so this method is safe while a Redis script runs.
+    func acceptPendingAndListIdleSockets(isIdle isQuiet: (ClientID) -> Bool) -> [Int32] {
         for listener in listeners {
             while clients.count + early.count < clientDescriptors - 64,
                 let (socket, source) = Socket.accept(from: listener)
             {
                 Socket.set(.noDelay, on: socket)
-                addConnectionLater(socket, from: source?.description ?? "")
+                deferAddingConnection(socket, from: source?.description ?? "")
             }
         }
         return early.map(\.socket)
@@ -237,7 +239,7 @@ final class StateEventLoop: @unchecked Sendable {
     private func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
         while true {
-            var timeout = prepareToSleep()
+            var timeout = markAsleepAndGetPollTimeout()
             if timeout != 0, owner?.canDeferReads == true {
                 waitForPostedWork(timeout)
                 timeout = 0
@@ -253,11 +255,11 @@ final class StateEventLoop: @unchecked Sendable {
             for readiness in found { handle(readiness) }
             owner?.handleLoopIterationEnd()
             flush()
-            while owner?.runDeferredWork() == true {
+            while owner?.runWorkDeferredUntilRepliesSent() == true {
                 owner?.handleLoopIterationEnd()
                 flush()
             }
-            if !halted.isEmpty { recheckPausedReads() }
+            if !halted.isEmpty { resumePausedReadsIfWanted() }
             if unsent > Limits.stateOutputPause { disconnectStalledClients() }
         }
     }
@@ -274,7 +276,7 @@ final class StateEventLoop: @unchecked Sendable {
     /// Marks the thread as asleep, so that `post` wakes it.
     ///
     /// - Returns: the poll timeout in milliseconds; -1 for no limit, or 0 if the inbox isn't empty.
-    private func prepareToSleep() -> Int32 {
+    private func markAsleepAndGetPollTimeout() -> Int32 {
         let timeout = pollTimeoutMilliseconds()
         let wantsAll = owner?.wantsImmediateWakeup ?? true
         lock.lock()
@@ -282,7 +284,8 @@ final class StateEventLoop: @unchecked Sendable {
         guard inbox.isEmpty else { return 0 }
         isAsleep = true
         isPatient = !wantsAll
-        return wantsAll ? timeout : StateEventLoop.cappedTimeout(StateEventLoop.timeoutMaximum, timeout)
+        return wantsAll
+            ? timeout : StateEventLoop.pollTimeout(atMost: StateEventLoop.timeoutMaximum, requested: timeout)
     }
 
     /// Returns the milliseconds until the owner's next deadline, rounded up so that the loop doesn't wake too early.
@@ -295,7 +298,7 @@ final class StateEventLoop: @unchecked Sendable {
         return most < 0 ? timeout : min(most, timeout)
     }
 
-    private static func cappedTimeout(_ maximum: Int32, _ timeout: Int32) -> Int32 {
+    private static func pollTimeout(atMost maximum: Int32, requested timeout: Int32) -> Int32 {
         timeout < 0 ? maximum : min(maximum, timeout)
     }
 
@@ -303,7 +306,8 @@ final class StateEventLoop: @unchecked Sendable {
         var waking = [pipe.0, sidecar].map(Poll.Source.input)
         Poll.wait(
             for: &waking,
-            milliseconds: Int(StateEventLoop.cappedTimeout(StateEventLoop.readingLaterMaximum, timeout)))
+            milliseconds: Int(
+                StateEventLoop.pollTimeout(atMost: StateEventLoop.readingLaterMaximum, requested: timeout)))
     }
 
     private func handle(_ readiness: mesh_readiness) {
@@ -349,11 +353,11 @@ final class StateEventLoop: @unchecked Sendable {
         touched.removeAll(keepingCapacity: true)
         for connection in batch {
             connection.isTouched = false
-            if !connection.isDropped { write(connection) }
+            if !connection.isDropped { sendQueuedOutput(of: connection) }
         }
     }
 
-    private func write(_ connection: Connection) {
+    private func sendQueuedOutput(of connection: Connection) {
         let before = connection.output.count
         while !connection.output.isEmpty {
             let sent = connection.output.send {
@@ -399,7 +403,7 @@ final class StateEventLoop: @unchecked Sendable {
 
     /// Rechecks the connections whose reading is paused. Their requests may have been executed in this iteration without
     /// producing a reply yet.
-    private func recheckPausedReads() {
+    private func resumePausedReadsIfWanted() {
         for connection in halted where !connection.isDropped { updateEpollInterest(connection) }
         halted.removeAll { connection in
             if !connection.isDropped, !connection.isRead { return false }
@@ -433,17 +437,17 @@ final class StateEventLoop: @unchecked Sendable {
         }
     }
 
-    /// Closes a connection and notifies the `StateLoopOwner`.
+    /// Closes a connection and notifies the `StateEventLoopDelegate`.
     ///
     /// - Parameter waited: the number of bytes that `unsent` counts for this connection, if that differs from its queue's size.
     private func closeConnection(_ connection: Connection, unsentByteCount waited: Int? = nil) {
         unsent -= waited ?? connection.output.count
-        connection.output = ChunkedByteQueue()
+        connection.output = ChunkedSendQueue()
         connection.isDropped = true
         connections[Int(connection.descriptor)] = nil
         clients[connection.client] = nil
         close(connection.descriptor)
-        owner?.handleClientClosed(connection.client)
+        owner?.handleClientDisconnected(connection.client)
     }
 }
 
@@ -452,7 +456,7 @@ extension Limits {
     /// and `memory` divided by `stateOutputPart` for the unread replies of all clients.
     static let stateOutputPause = 1 << 20
     static let stateOutputPart = 4
-    /// The maximum size of a chunk in a `ChunkedByteQueue`, unless a single reply is larger.
+    /// The maximum size of a chunk in a `ChunkedSendQueue`, unless a single reply is larger.
     static let stateOutputPiece = 1 << 20
     /// How often the state loop checks for clients that aren't reading their replies.
     static let stateStallLook = MonotonicTime.Duration.seconds(1)

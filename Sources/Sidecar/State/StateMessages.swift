@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 /// The settings that the state process receives, which are all that it knows about its workload.
-struct StateProcessSettings: Equatable, Sendable {
+struct StateStoreProcessSettings: Equatable, Sendable {
     /// The workload's name, as `namespace/name`.
     var workload: String
     /// The data directory's path on the host, for use in messages.
@@ -33,7 +33,7 @@ struct StateProcessSettings: Equatable, Sendable {
 /// A request from the sidecar to its state process.
 enum StateProcessRequest: Equatable {
     /// Supplies the settings. Sent once, as the first request.
-    case begin(StateProcessSettings)
+    case begin(StateStoreProcessSettings)
     /// Accept clients on the attached listening socket.
     case listen
     /// Serve the attached connection, which the user-space network stack has accepted.
@@ -103,7 +103,7 @@ extension StateProcessRequest {
         let fields = frame.fields
         self =
             switch (frame.kind, fields.count) {
-            case (1, 14): .begin(try StateProcessSettings(fields))
+            case (1, 14): .begin(try StateStoreProcessSettings(fields))
             case (2, 0): .listen
             case (3, 1): .adopt(from: sanitizedText(fields[0]))
             case (4, 1): .replicaUp(try unwrapOrThrow(InstanceID(fields[0])))
@@ -185,7 +185,7 @@ extension StateProcessReport {
     }
 }
 
-extension StateProcessSettings {
+extension StateStoreProcessSettings {
     fileprivate var fields: [[UInt8]] {
         let words: [String] = [
             workload, path, address, configuration.fsync.rawValue, configuration.conditional.rawValue,

@@ -35,7 +35,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
     private(set) var processID: pid_t?
     private(set) var restarts = 0
     private(set) var confinementFailures = 0
-    private(set) var settings: StateProcessSettings?
+    private(set) var settings: StateStoreProcessSettings?
 
     /// The replica's locked data directory, or nil once it has been released.
     private var directory: StateDirectory?
@@ -90,7 +90,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         self.channel = channel
         startedAt = .now()
         if isInSidecar {
-            runInSidecarThreads(StateReporter(theirs), directory.descriptors)
+            runStateStoreInProcess(
+                reporter: StateProcessReportSender(theirs), directoryDescriptors: directory.descriptors)
         } else {
             tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + directory.descriptors)
             withExtendedLifetime(theirs) {}
@@ -98,14 +99,19 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         sendInitialRequests()
     }
 
-    private func runInSidecarThreads(_ reporter: StateReporter, _ directory: [Int32]) {
+    private func runStateStoreInProcess(
+        reporter: StateProcessReportSender, directoryDescriptors directory: [Int32]
+    ) {
         let text =
             "the state runs inside the sidecar until its program is restarted: mesh-launch is too old"
         handler(.report(.log(.warning, text)))
         let descriptors = Sidecar.raiseDescriptorLimit()
         do throws(SystemError) {
             try startThread(named: "mesh-state-pulse") {
-                StateProcess.serve(reporter, directory: directory, descriptors: descriptors, failures: []) {
+                StateStoreProcess.serveStateStore(
+                    reporter: reporter, directoryDescriptors: directory, descriptorLimit: descriptors,
+                    sandboxFailures: []
+                ) {
                     shutdown(reporter.channel.descriptor, Int32(SHUT_WR))
                 }
             }
@@ -113,7 +119,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
     }
 
     /// Sends the settings to the state process, which then opens its files.
-    func sendSettings(_ settings: StateProcessSettings) {
+    func sendSettings(_ settings: StateStoreProcessSettings) {
         self.settings = settings
         sendInitialRequests()
     }
@@ -175,7 +181,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         processID = nil
         failure = nil
         wantsRoom = false
-        setAcceptsReplicas(false)
+        setAcceptsReplicaMessages(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
         // If the launcher has never acknowledged starting a state process, run the state store on threads of the sidecar instead.
@@ -191,7 +197,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         directory = nil
         if let channel = channel.take() { sockets.unwatch(channel.descriptor) }
         tellLauncher(.endState, [])
-        setAcceptsReplicas(false)
+        setAcceptsReplicaMessages(false)
     }
 
     private func scheduleRestart(_ why: String?) {
@@ -231,15 +237,15 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
                 channel.descriptor,
                 to: SocketEventDispatcher.input | (isDone ? 0 : SocketEventDispatcher.output))
         }
-        if isDone, processID != nil, settings != nil { setAcceptsReplicas(true) }
+        if isDone, processID != nil, settings != nil { setAcceptsReplicaMessages(true) }
         guard isListening, channel.unsentBytes > Limits.stateBacklogMaximum else { return }
         let text =
             "the state has \(channel.unsentBytes) bytes unread; ignoring replicas until it catches up"
         handler(.report(.log(.warning, text)))
-        setAcceptsReplicas(false)
+        setAcceptsReplicaMessages(false)
     }
 
-    private func setAcceptsReplicas(_ isListening: Bool) {
+    private func setAcceptsReplicaMessages(_ isListening: Bool) {
         guard isListening != self.isListening else { return }
         self.isListening = isListening
         handler(.listens(isListening))
@@ -270,13 +276,13 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
 
     /// Tells the state process whether other workloads subscribe to this workload's channels. Without subscribers, the process
     /// doesn't report published messages.
-    func setHasSubscribers(_ isWatched: Bool) {
+    func setHasChannelSubscribers(_ isWatched: Bool) {
         self.isWatched = isWatched
         send(.watch(isWatched))
     }
 
     /// Calls `answer` with the replica's role (`SharedState.role`), once the state process has handled all earlier requests.
-    func requestRole(_ answer: @escaping (String?) -> Void) {
+    func queryReplicaRole(completion answer: @escaping (String?) -> Void) {
         guard channel != nil, settings != nil else { return answer("waiting") }
         questions.append(answer)
         send(.role)

@@ -14,7 +14,7 @@ import Workloads
 /// queue are dropped and counted (`SpanQueue`).
 final class SpanExporter {
     let endpoint: TelemetryEndpoint
-    private let source: SpanEmitter
+    private let source: SpanSourceInstance
     private let loop: any EventLoop
     private let warn: (String) -> Void
     private(set) var queue = SpanQueue()
@@ -27,7 +27,7 @@ final class SpanExporter {
 
     /// Creates an exporter. `warn` is called when exports start failing, when they succeed again, and when spans are rejected.
     init(
-        _ endpoint: TelemetryEndpoint, source: SpanEmitter, on loop: any EventLoop,
+        _ endpoint: TelemetryEndpoint, source: SpanSourceInstance, on loop: any EventLoop,
         warn: @escaping (String) -> Void
     ) {
         self.endpoint = endpoint
@@ -81,7 +81,7 @@ final class SpanExporter {
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
                 contentType: "application/x-protobuf",
-                body: FlowSpans.encodeExportRequest(records, from: source)
+                body: FlowSpanEncoder.encodeExportRequest(records, from: source)
             ).send(on: loop, timeout: Limits.spanTimeout) { [self] answer in
                 guard let answer else { return handleCollectorReply(.later, reason: "no response") }
                 handleCollectorReply(
@@ -95,9 +95,9 @@ final class SpanExporter {
         _ reply: SpanQueue.ExportOutcome, reason why: String, retryAfter wait: UInt64? = nil,
         partialSuccess partly: OTLPPartialSuccess? = nil
     ) {
-        queue.handleReply(
-            reply, at: MonotonicTime.current(), rejected: partly?.rejected ?? 0,
-            wait: wait.map { .seconds(min($0, Limits.spanWaitMaximum.milliseconds / 1000)) },
+        queue.handleExportOutcome(
+            reply, at: MonotonicTime.current(), rejectedCount: partly?.rejected ?? 0,
+            retryAfter: wait.map { .seconds(min($0, Limits.spanWaitMaximum.milliseconds / 1000)) },
             jitter: UInt8.random(in: 0...255))
         if reply == .taken, let partly, partly != lastPartly {
             warn("\(partly.rejected) spans were rejected by \(endpoint): \(partly.message)")

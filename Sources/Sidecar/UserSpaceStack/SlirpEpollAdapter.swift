@@ -10,13 +10,13 @@ import Glibc
 /// A socket that libslirp omits stays registered for errors, so that a reset is detected while libslirp's buffer is full.
 final class SlirpEpollAdapter {
     let epoll: Int32
-    private var entries: [Entry] = []
+    private var entries: [DescriptorState] = []
     /// The descriptors that are registered with epoll, and some that have just been removed.
     private var listed: [Int32] = []
     private var ready: [Int32] = []
     private var round: UInt32 = 0
 
-    private struct Entry {
+    private struct DescriptorState {
         /// The SLIRP_POLL_* events that libslirp requested in `round`.
         var wanted: Int32 = 0
         /// The events registered with epoll.
@@ -34,10 +34,10 @@ final class SlirpEpollAdapter {
 
     /// Registers the `events` that libslirp wants for `descriptor`. Returns the descriptor itself, as the index under which
     /// libslirp later asks for the ready events.
-    func register(_ descriptor: Int32, _ events: Int32) -> Int32 {
+    func registerInterest(descriptor: Int32, slirpEvents events: Int32) -> Int32 {
         let index = Int(descriptor)
         if index >= entries.count {
-            entries += Array(repeating: Entry(), count: index + 1 - entries.count)
+            entries += Array(repeating: DescriptorState(), count: index + 1 - entries.count)
         }
         entries[index].wanted = events
         entries[index].round = round
@@ -70,7 +70,7 @@ final class SlirpEpollAdapter {
     /// Hides a socket's failure from libslirp, so that it neither writes to the socket nor reads its EOF or error.
     ///
     /// - Returns: whether libslirp will read from the socket the next time it is served.
-    func hideSocketErrorFromSlirp(of descriptor: Int32, hasInput: Bool) -> Bool {
+    func hideSocketErrorFromSlirp(descriptor: Int32, hasUnreadInput hasInput: Bool) -> Bool {
         let index = Int(descriptor)
         guard index < entries.count else { return false }
         if entries[index].asked != 0 { _ = mesh_epoll_want(epoll, descriptor, 0, 1) }
@@ -92,7 +92,7 @@ final class SlirpEpollAdapter {
     }
 
     /// Resets the entry of a descriptor that is about to be closed. Closing it removes it from epoll.
-    func resetEntryBeforeClose(_ descriptor: Int32) {
+    func resetStateBeforeClosing(_ descriptor: Int32) {
         let index = Int(descriptor)
         guard index >= 0, index < entries.count else { return }
         entries[index].asked = 0
@@ -100,7 +100,7 @@ final class SlirpEpollAdapter {
         entries[index].isHidden = false
     }
 
-    func markReady(_ descriptor: Int32, _ bits: UInt32) {
+    func recordReadyEvents(descriptor: Int32, epollEvents bits: UInt32) {
         let index = Int(descriptor)
         guard index < entries.count, entries[index].asked != 0 else { return }
         entries[index].events = SlirpEpollAdapter.slirpEvents(

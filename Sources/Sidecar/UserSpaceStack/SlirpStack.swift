@@ -87,7 +87,8 @@ final class SlirpStack {
         library.fillPolls(
             slirp, &timeout,
             { descriptor, events, opaque in
-                Context.fromOpaquePointer(opaque).poll.register(descriptor, events)
+                Context.fromOpaquePointer(opaque).poll.registerInterest(
+                    descriptor: descriptor, slirpEvents: events)
             },
             context.toOpaque())
         change()
@@ -131,13 +132,13 @@ final class SlirpStack {
         table.timer_mod = { _, _, _ in }
         table.register_poll_fd = { descriptor, opaque in
             guard descriptor >= 0 else { return }
-            SlirpStack.raiseSendBuffer(descriptor)
+            SlirpStack.enlargeSocketSendBuffer(descriptor)
             SlirpStack.enableKeepalive(descriptor)
             Context.fromOpaquePointer(opaque).delegate.slirpDidOpenSocket(descriptor)
         }
         table.unregister_poll_fd = { descriptor, opaque in
             guard descriptor >= 0 else { return }
-            Context.fromOpaquePointer(opaque).poll.resetEntryBeforeClose(descriptor)
+            Context.fromOpaquePointer(opaque).poll.resetStateBeforeClosing(descriptor)
             Context.fromOpaquePointer(opaque).delegate.slirpWillCloseSocket(descriptor)
         }
         table.notify = { _ in }
@@ -146,7 +147,7 @@ final class SlirpStack {
 
     /// Enlarges a socket's send buffer. With a small one, a slow reader shrinks libslirp's 64 KiB window below one segment, and
     /// the workload's kernel stalls until its persist timer fires.
-    private static func raiseSendBuffer(_ descriptor: Int32) {
+    private static func enlargeSocketSendBuffer(_ descriptor: Int32) {
         Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 

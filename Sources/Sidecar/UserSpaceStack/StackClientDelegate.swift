@@ -7,38 +7,41 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Receives the traffic that the workload sends through its TAP device. All methods are called on the `StackClient`'s event loop.
+/// Receives the traffic that the workload sends through its TAP device. All methods are called on the `UserSpaceStackClient`'s event loop.
 package protocol StackClientDelegate: AnyObject {
     /// Called when the workload opens a TCP connection to a virtual IP. The connection is held until `answer` is called, which
     /// must happen within `Limits.stackAnswerTime`, or within `Limits.stackWaitTime` after `wait`.
     func stack(
-        _ stack: StackClient, asks id: StackConnectionID, from source: Endpoint, to destination: Endpoint)
+        _ stack: UserSpaceStackClient, asks id: UserSpaceStackConnectionID, from source: Endpoint,
+        to destination: Endpoint)
     /// Called when an approved connection is established. `flow` is a connected, non-blocking Unix stream socket that the
-    /// delegate must close. Its EOF means a FIN only if a separate message says so (`StackConnection`).
+    /// delegate must close. Its EOF means a FIN only if a separate message says so (`UserSpaceStackConnection`).
     func stack(
-        _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
+        _ stack: UserSpaceStackClient, opened flow: CInt, for id: UserSpaceStackConnectionID,
+        from source: Endpoint,
         to destination: Endpoint)
     /// Called when the workload has closed its side of a connection. `isClean` is true for a FIN and false for a reset.
-    func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool)
+    func stack(_ stack: UserSpaceStackClient, ended id: UserSpaceStackConnectionID, isClean: Bool)
     /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `refuse`.
     func stack(
-        _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint)
+        _ stack: UserSpaceStackClient, received datagram: [UInt8], from source: Endpoint,
+        to destination: Endpoint)
     /// Called when an egress flow is opened, refused or closed.
-    func stack(_ stack: StackClient, reports egress: EgressReport)
-    func stack(_ stack: StackClient, counts counters: StackCounters)
+    func stack(_ stack: UserSpaceStackClient, reports egress: EgressFlowReport)
+    func stack(_ stack: UserSpaceStackClient, counts counters: UserSpaceStackFrameCounters)
     /// Called when the user-space stack's process has exited. Egress flows and pending queries are lost with the process. The
     /// delegate must reset the flows that it was handed. The workload's next Ethernet frame starts a new process.
-    func stack(_ stack: StackClient, ended reason: String)
+    func stack(_ stack: UserSpaceStackClient, ended reason: String)
     /// Returns the workload's connections that were open in a previous process of the user-space stack. In each tuple, the source
     /// is the workload.
-    func orphanedConnections(of stack: StackClient) -> [FourTuple]
+    func connectionsOfPreviousProcess(of stack: UserSpaceStackClient) -> [FourTuple]
 }
 
 extension StackClientDelegate {
-    package func orphanedConnections(of stack: StackClient) -> [FourTuple] { [] }
+    package func connectionsOfPreviousProcess(of stack: UserSpaceStackClient) -> [FourTuple] { [] }
 }
 
-extension EgressReport {
+extension EgressFlowReport {
     /// This report, converted to an input for the sidecar core.
     package var input: SidecarCore.Input {
         let source = Endpoint(tuple.source)
@@ -58,7 +61,7 @@ extension EgressReport {
     }
 }
 
-extension EgressReport.CloseCause {
+extension EgressFlowReport.CloseCause {
     var reason: CloseReason {
         switch self {
         case .finished: .finished
@@ -80,9 +83,9 @@ extension FourTuple {
 }
 
 /// Starts and stops the user-space stack's process. The launcher does the work, because a sidecar may not exec.
-package protocol StackStarter: AnyObject {
+package protocol UserSpaceStackProcessControl: AnyObject {
     /// Starts the process. `channel` is the process's end of the socket; the caller retains ownership.
-    func startStack(channel: CInt) throws(SystemError)
+    func startStackProcess(channel: CInt) throws(SystemError)
     /// Kills the most recently started process.
     func killStackProcess()
 }

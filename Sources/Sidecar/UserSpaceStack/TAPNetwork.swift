@@ -17,34 +17,34 @@ final class TAPNetwork: StackClientDelegate {
     /// tenth of this time.
     private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
 
-    private let driver: Driver
+    private let driver: SidecarDriver
     private var hostNameServersReadAt = MonotonicTime(nanoseconds: 0)
     private var tapDevice: Int32?
-    private(set) var stack: StackClient?
-    private var stackCounters = StackCounters()
+    private(set) var stack: UserSpaceStackClient?
+    private var stackCounters = UserSpaceStackFrameCounters()
     /// Whether a process of the user-space stack has exited, which orphans the connections that the process carried.
     private var hasLostStack = false
     /// Endpoints that were allowed before the stack existed.
     private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
     private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
     /// The virtual addresses and ports of other workloads that this workload may connect to with the `slirp` datapath.
-    private var listeners: Set<StackListener> = []
+    private var listeners: Set<ListeningEndpoint> = []
 
-    init(_ driver: Driver) { self.driver = driver }
+    init(_ driver: SidecarDriver) { self.driver = driver }
 
     private var isSlirp: Bool { driver.network?.datapath == .slirp }
 
     /// Prepares the stack, whose process starts on the workload's first frame. Does nothing without a TAP
     /// device.
-    func startStack() {
+    func setUpUserSpaceStack() {
         guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
         let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName
         let log =
             driver.launch.logsToStandardError
             ? dup(STDERR_FILENO) : Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
-        let starter = LauncherStackStarter(launcher: Sidecar.launcherSocket, log: log)
-        let stack = StackClient(
-            StackClient.Settings(
+        let starter = LauncherBackedStackStarter(launcher: Sidecar.launcherSocket, log: log)
+        let stack = UserSpaceStackClient(
+            UserSpaceStackClient.Settings(
                 tap: tap, own: IPv4Address(number: own), datapath: driver.network?.datapath ?? .veth,
                 starter: starter),
             events: driver.socketEvents, delegate: self)
@@ -53,13 +53,13 @@ final class TAPNetwork: StackClientDelegate {
         refreshHostNameServers()
         if isSlirp {
             stack.preauthorizeConnections(to: driver.range.nameService)
-            driver.submit(.seesRefusedDials)
+            driver.submitToCore(.seesRefusedDials)
         }
         for listener in listeners where listener.flowProtocol == .tcp {
             stack.preauthorizeConnections(to: listener.endpoint)
         }
         for (endpoint, until) in pendingEndpoints { allowEgress(endpoint, until) }
-        for (range, until) in pendingRanges { allowEgress(range, until) }
+        for (range, until) in pendingRanges { allowEgress(range, until: until) }
         pendingEndpoints = []
         pendingRanges = []
     }
@@ -88,14 +88,14 @@ final class TAPNetwork: StackClientDelegate {
         stack?.revokeEgress(endpoint)
     }
 
-    func allowEgress(_ range: EgressRange, _ until: MonotonicTime?) {
+    func allowEgress(_ range: EgressRange, until: MonotonicTime?) {
         guard let stack else { return pendingRanges.append((range, until)) }
         if !stack.allowEgress(range, until: until) {
             driver.logger.warning("cannot allow egress to \(range)")
         }
     }
 
-    func revokeEgress(_ range: EgressRange) {
+    func revokeEgress(to range: EgressRange) {
         pendingRanges.removeAll { $0.0 == range }
         stack?.revokeEgress(range)
     }
@@ -105,23 +105,25 @@ final class TAPNetwork: StackClientDelegate {
     // MARK: TCP to virtual addresses
 
     func stack(
-        _ stack: StackClient, asks id: StackConnectionID, from source: Endpoint, to destination: Endpoint
+        _ stack: UserSpaceStackClient, asks id: UserSpaceStackConnectionID, from source: Endpoint,
+        to destination: Endpoint
     ) {
-        let listener = StackListener(destination, .tcp)
+        let listener = ListeningEndpoint(destination, .tcp)
         if destination == driver.range.nameService || listeners.contains(listener) {
             return stack.answerConnectionQuery(id, .open)
         }
         stack.answerConnectionQuery(id, .wait)
-        answerAfterCalleeLookup(
-            id, stack: stack, dial: RefusedConnection(source: source, destination: destination, .tcp))
+        answerConnectionAfterCalleeLookup(
+            id, stack: stack, attempt: RefusedConnection(source: source, destination: destination, .tcp))
     }
 
     /// Approves or refuses a connection once its callee has been asked whether it serves the port.
-    private func answerAfterCalleeLookup(_ id: StackConnectionID, stack: StackClient, dial: RefusedConnection)
-    {
-        driver.dials.holdConnectAttempt(dial) { [unowned self, weak stack] in
+    private func answerConnectionAfterCalleeLookup(
+        _ id: UserSpaceStackConnectionID, stack: UserSpaceStackClient, attempt dial: RefusedConnection
+    ) {
+        driver.dials.delayConnectWhileQueryingCallee(dial) { [unowned self, weak stack] in
             guard let stack else { return }
-            if listeners.contains(StackListener(dial.destination, .tcp)) {
+            if listeners.contains(ListeningEndpoint(dial.destination, .tcp)) {
                 return stack.answerConnectionQuery(id, .open)
             }
             // A sidecar that has just replaced another may not have reconnected to the callee yet, so retry for a short time.
@@ -129,16 +131,17 @@ final class TAPNetwork: StackClientDelegate {
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
                 return driver.socketEvents.schedule(.milliseconds(20)) { [self] in
-                    answerAfterCalleeLookup(id, stack: stack, dial: dial)
+                    answerConnectionAfterCalleeLookup(id, stack: stack, attempt: dial)
                 }
             }
-            driver.submit(.dialRefused(dial))
+            driver.submitToCore(.dialRefused(dial))
             stack.answerConnectionQuery(id, .refuse)
         }
     }
 
     func stack(
-        _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from source: Endpoint,
+        _ stack: UserSpaceStackClient, opened flow: CInt, for id: UserSpaceStackConnectionID,
+        from source: Endpoint,
         to destination: Endpoint
     ) {
         if destination == driver.range.nameService { return driver.dns.server.serveTCPConnection(flow) }
@@ -150,18 +153,19 @@ final class TAPNetwork: StackClientDelegate {
             }
             return
         }
-        let connection = StackConnection(id, from: source, to: destination, in: stack)
-        driver.router.acceptOutbound(flow, local: destination, remote: source, stack: connection)
+        let connection = UserSpaceStackConnection(id, from: source, to: destination, in: stack)
+        driver.router.acceptOutboundConnection(flow, local: destination, remote: source, stack: connection)
     }
 
-    func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool) {
+    func stack(_ stack: UserSpaceStackClient, ended id: UserSpaceStackConnectionID, isClean: Bool) {
         driver.router.handleUserSpaceConnectionClose(id, isClean: isClean)
     }
 
     // MARK: UDP to virtual addresses
 
     func stack(
-        _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
+        _ stack: UserSpaceStackClient, received datagram: [UInt8], from source: Endpoint,
+        to destination: Endpoint
     ) {
         if destination == driver.range.nameService || stack.interceptsDNS(at: destination) {
             return driver.dns.server.handleQuery(
@@ -176,7 +180,7 @@ final class TAPNetwork: StackClientDelegate {
     /// queries the sidecar before completing a connection.
     func addListener(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
-        listeners.insert(StackListener(endpoint, port.protocol))
+        listeners.insert(ListeningEndpoint(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.preauthorizeConnections(to: endpoint) }
         guard port.protocol == .udp else { return }
         driver.datagrams.openUserSpaceListener(at: endpoint)
@@ -184,24 +188,26 @@ final class TAPNetwork: StackClientDelegate {
 
     func removeListener(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
-        listeners.remove(StackListener(endpoint, port.protocol))
+        listeners.remove(ListeningEndpoint(endpoint, port.protocol))
         if port.protocol == .tcp { stack?.removePreauthorization(for: endpoint) }
         if port.protocol == .udp { driver.datagrams.closeUserSpaceListener(at: endpoint) }
     }
 
     // MARK: Egress
 
-    func stack(_ stack: StackClient, reports egress: EgressReport) {
+    func stack(_ stack: UserSpaceStackClient, reports egress: EgressFlowReport) {
         if case .refused(_, let attempts) = egress.event {
             driver.counters.egressRefusals += UInt64(attempts)
         }
         if egress.tuple.destination.port == WorkloadResolvConf.port { refreshHostNameServers() }
-        driver.submit(egress.input)
+        driver.submitToCore(egress.input)
     }
 
-    func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
+    func stack(_ stack: UserSpaceStackClient, counts counters: UserSpaceStackFrameCounters) {
+        stackCounters = counters
+    }
 
-    func orphanedConnections(of stack: StackClient) -> [FourTuple] {
+    func connectionsOfPreviousProcess(of stack: UserSpaceStackClient) -> [FourTuple] {
         guard driver.launch.incarnation > 1 || hasLostStack else { return [] }
         return driver.program.tcpConnections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
@@ -219,7 +225,7 @@ final class TAPNetwork: StackClientDelegate {
         }
     }
 
-    func stack(_ stack: StackClient, ended reason: String) {
+    func stack(_ stack: UserSpaceStackClient, ended reason: String) {
         hasLostStack = true
         driver.router.handleUserSpaceStackExit()
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
@@ -246,7 +252,7 @@ final class TAPNetwork: StackClientDelegate {
 }
 
 /// Starts the stack through the launcher, because the sidecar's seccomp filter forbids exec.
-private final class LauncherStackStarter: StackStarter {
+private final class LauncherBackedStackStarter: UserSpaceStackProcessControl {
     private let launcher: Int32
     /// The descriptor for the process's log.
     private let log: Int32
@@ -256,7 +262,7 @@ private final class LauncherStackStarter: StackStarter {
         self.log = log
     }
 
-    func startStack(channel: CInt) throws(SystemError) {
+    func startStackProcess(channel: CInt) throws(SystemError) {
         let message = SidecarMessage.startStack.encoded()
         guard mesh_send(launcher, message, message.count, [channel, log], 2) == message.count else {
             throw SystemError("message to mesh-launch")
@@ -269,7 +275,7 @@ private final class LauncherStackStarter: StackStarter {
     }
 }
 
-private struct StackListener: Hashable {
+private struct ListeningEndpoint: Hashable {
     var endpoint: Endpoint
     var flowProtocol: FlowProtocol
     init(_ endpoint: Endpoint, _ flowProtocol: FlowProtocol) {

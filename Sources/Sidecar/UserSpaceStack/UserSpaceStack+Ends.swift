@@ -1,4 +1,4 @@
-// Measures the queues of libslirp's sockets for `StackGate`, which decides how their connections are closed.
+// Measures the queues of libslirp's sockets for `StackPacketFilter`, which decides how their connections are closed.
 
 import CLinuxShims
 import Glibc
@@ -8,33 +8,34 @@ import SystemIO
 import Workloads
 
 extension UserSpaceStack {
-    /// Passes the state of libslirp's buffers to `StackGate`, so that the gate can continue shutting down the connections that
+    /// Passes the state of libslirp's buffers to `StackPacketFilter`, so that the gate can continue shutting down the connections that
     /// are closing. Call this while `SlirpEpollAdapter` holds the events that libslirp requested for this polling round.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
-    func advanceClosingFlows(_ slirp: SlirpStack) -> Int32? {
+    func reportSocketQueuesToGate(_ slirp: SlirpStack) -> Int32? {
         var pause: Int32?
         for flow in gate.flowsUnderReview {
             guard let descriptor = sockets[flow] else { continue }
-            var queues = SocketQueues(hasToWrite: slirp.poll.hasPendingWrite(descriptor))
-            if gate.hasClosingDeadline(flow) {
+            var queues = SocketQueueState(hasToWrite: slirp.poll.hasPendingWrite(descriptor))
+            if gate.hasShutdownDeadline(flow) {
                 queues.unread = Socket.unreadByteCount(of: descriptor)
                 queues.unacknowledged = Socket.unacknowledgedByteCount(of: descriptor)
                 queues.received = UserSpaceStack.receivedByteCount(of: descriptor) ?? 0
                 pause = pause ?? 10
             }
             if gate.hasSocketFailed(flow),
-                slirp.poll.hideSocketErrorFromSlirp(of: descriptor, hasInput: queues.unread > 0),
+                slirp.poll.hideSocketErrorFromSlirp(
+                    descriptor: descriptor, hasUnreadInput: queues.unread > 0),
                 !isTAPBlocked
             {
                 pause = 0
             }
-            applyGateDecision(slirp) {
+            updateGateAndPerformEffects(slirp) {
                 $0.advanceConnectionShutdown(flow, queues, at: .current(), effects: &$1)
             }
         }
         releaseFinishedConnections(slirp)
-        if isBacklogDue { reportBacklog(slirp) }
+        if isBacklogDue { closeDrainedFlowsAndReportBacklog(slirp) }
         return pause
     }
 
@@ -46,12 +47,12 @@ extension UserSpaceStack {
         // Hide the socket's error from libslirp. If libslirp saw a write fail, it would send a FIN to the other side or drop
         // buffered data.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
-            _ = slirp.poll.hideSocketErrorFromSlirp(of: descriptor, hasInput: false)
+            _ = slirp.poll.hideSocketErrorFromSlirp(descriptor: descriptor, hasUnreadInput: false)
         }
     }
 
     /// Returns whether the socket received a FIN after `count` bytes (modulo 2³²), and libslirp has read them all.
-    func hasReadUpToFIN(_ flow: StackFlow, afterByteCount count: UInt32) -> Bool {
+    func hasSlirpReadAllDataBeforeFIN(on flow: StackFlowKey, byteCount count: UInt32) -> Bool {
         guard let descriptor = sockets[flow], Socket.unreadByteCount(of: descriptor) == 0 else {
             return false
         }
@@ -62,7 +63,7 @@ extension UserSpaceStack {
     }
 
     /// Returns whether the flow is a TCP connection to outside the mesh. Connections to virtual IPs use Unix sockets instead.
-    func isEgressTCPFlow(_ flow: StackFlow) -> Bool {
+    func isEgressTCPFlow(_ flow: StackFlowKey) -> Bool {
         flow.flowProtocol == .tcp && !meshRange.contains(flow.destination.address)
     }
 
@@ -76,38 +77,38 @@ extension UserSpaceStack {
 
     /// Releases libslirp's state for finished connections, whose data and FINs have all been forwarded.
     private func releaseFinishedConnections(_ slirp: SlirpStack) {
-        for flow in gate.takeFinishedConnections() {
-            if let frame = gate.resetFrameForFinishedFlow(flow) { feedFrame(frame, to: slirp, flow: nil) }
+        for flow in gate.takeFinishedTCPFlows() {
+            if let frame = gate.makeRSTFrame(forFinishedFlow: flow) { feedFrame(frame, to: slirp, flow: nil) }
         }
     }
 
     // MARK: After the workload's exit
 
     /// Closes the egress connections that have sent all their data, and reports the backlog of the rest to the sidecar.
-    private func reportBacklog(_ slirp: SlirpStack) {
+    private func closeDrainedFlowsAndReportBacklog(_ slirp: SlirpStack) {
         isBacklogDue = false
-        guard gate.exchangesEnds else { return sendReport(.settled) }
+        guard gate.exchangesEnds else { return sendReportToSidecar(.settled) }
         var backlog = DrainBacklog()
         for flow in gate.egressConnections {
             guard let descriptor = sockets[flow] else { continue }
             let hasEnded: Bool = gate.hasForwardedFIN(flow)
             let unsent: Int = Socket.unsentByteCount(of: descriptor, isFinished: hasEnded)
             if hasEnded, unsent == 0 {
-                applyGateDecision(slirp) { $0.closeConnection(flow, as: .finished, effects: &$1) }
+                updateGateAndPerformEffects(slirp) { $0.closeConnection(flow, as: .finished, effects: &$1) }
             } else {
                 backlog += DrainBacklog(connections: 1, bytes: unsent)
             }
         }
         // Count one byte for each socket with data buffered in libslirp, which doesn't report the amount.
         backlog.bytes += sockets.values.count(where: slirp.poll.hasPendingWrite)
-        sendReport(
+        sendReportToSidecar(
             .backlog(
                 connections: UInt32(clamping: backlog.connections), bytes: UInt32(clamping: backlog.bytes)))
     }
 
-    func abandonEgressConnections(_ slirp: SlirpStack) {
+    func resetAllEgressConnections(_ slirp: SlirpStack) {
         for flow in gate.egressConnections {
-            applyGateDecision(slirp) { $0.closeConnection(flow, as: .abandoned, effects: &$1) }
+            updateGateAndPerformEffects(slirp) { $0.closeConnection(flow, as: .abandoned, effects: &$1) }
         }
     }
 }

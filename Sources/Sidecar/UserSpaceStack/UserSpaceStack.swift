@@ -8,7 +8,7 @@
 //   egress connections.
 //
 //   A single thread works in rounds. libslirp lists its sockets; epoll waits for them, the TAP and the sidecar's socket; then
-//   libslirp serves its sockets, and a bounded number of frames and commands are processed. `StackGate`, which does no I/O,
+//   libslirp serves its sockets, and a bounded number of frames and commands are processed. `StackPacketFilter`, which does no I/O,
 //   filters every frame, and its effects are performed here. A socket that libslirp opens while processing a frame belongs to
 //   that frame's flow. That is how a connection that arrives at this process's Unix socket, without an address, gets its
 //   four-tuple.
@@ -26,25 +26,25 @@ import Transport
 import Workloads
 
 package final class UserSpaceStack {
-    var gate: StackGate
+    var gate: StackPacketFilter
     let meshRange: VirtualAddressRange
     private var tap: TAPDevice
-    private var channel: StackChannel
+    private var channel: UserSpaceStackChannel
     private let listener: Int32
     private let epoll: Int32
     private var slirp: SlirpStack?
     /// The flow of each of libslirp's sockets.
-    private(set) var flows: [Int32: StackFlow] = [:]
-    private(set) var sockets: [StackFlow: Int32] = [:]
+    private(set) var flows: [Int32: StackFlowKey] = [:]
+    private(set) var sockets: [StackFlowKey: Int32] = [:]
     /// The flow of the frame that libslirp is currently processing, and whether it has opened a socket for it.
-    private var current: (flow: StackFlow?, hasOpened: Bool) = (nil, false)
+    private var current: (flow: StackFlowKey?, hasOpened: Bool) = (nil, false)
     /// The frames to feed to libslirp once it has returned from the current call.
     private var injections: [[UInt8]] = []
     /// The error and hang-up events of libslirp's sockets that haven't been handled yet.
     private var closed: [mesh_readiness] = []
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
     /// A reusable array for the gate's effects.
-    private var spareEffects: [StackGate.Effect] = []
+    private var spareEffects: [StackPacketFilter.PacketAction] = []
     /// Whether the sidecar has sent the `settle` command, and is waiting to hear that all of the workload's frames have been processed.
     private var isSettling = false
     /// Whether to report the backlog (unsent egress data) to the sidecar at the start of the next loop iteration. Set once all
@@ -69,11 +69,11 @@ package final class UserSpaceStack {
         datapath: WorkloadConfiguration.Datapath,
         flowsMaximum: Int, channel: Int32, tap: Int32, listener: Int32
     ) {
-        gate = StackGate(
-            StackGate.Configuration(
+        gate = StackPacketFilter(
+            StackPacketFilter.Configuration(
                 own: own, hardware: hardware, datapath: datapath, flowsMaximum: flowsMaximum,
                 scope: { UserSpaceStack.scope(of: $0) }))
-        self.channel = StackChannel(descriptor: channel)
+        self.channel = UserSpaceStackChannel(descriptor: channel)
         self.tap = TAPDevice(descriptor: tap)
         self.listener = listener
         meshRange = VirtualAddressRange(containing: own.number)
@@ -89,15 +89,16 @@ package final class UserSpaceStack {
         setEpollInterest(for: channel.descriptor, writing: false, isRegistered: false)
         setEpollInterest(for: tap.descriptor, writing: false, isRegistered: false)
         feedFrame(gate.gratuitousARP, to: slirp, flow: nil)
-        sendReport(.ready)
-        while !isEnded { runRound(slirp) }
+        sendReportToSidecar(.ready)
+        while !isEnded { runEventLoopIteration(slirp) }
         channel.closeAndDiscardQueue()
     }
 
-    private func runRound(_ slirp: SlirpStack) {
+    private func runEventLoopIteration(_ slirp: SlirpStack) {
         var reviewPause: Int32?
         let timeLimit: Int32 = pollTimeout(
-            forSlirpTimeout: slirp.registerSocketsForPolling { reviewPause = advanceClosingFlows(slirp) })
+            forSlirpTimeout: slirp.registerSocketsForPolling { reviewPause = reportSocketQueuesToGate(slirp) }
+        )
         let pause: Int32 = reviewPause.map { timeLimit < 0 ? $0 : min($0, timeLimit) } ?? timeLimit
         let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), pause)
         if count == 0, reviewPause == nil, isIdle, mayHoldMemory {
@@ -113,13 +114,13 @@ package final class UserSpaceStack {
             case tap.descriptor: readsFrames = true
             case channel.descriptor: readsCommands = true
             default:
-                slirp.poll.markReady(event.descriptor, event.events)
+                slirp.poll.recordReadyEvents(descriptor: event.descriptor, epollEvents: event.events)
                 if event.events & UInt32(MESH_READY_ERR | MESH_READY_HUP) != 0 { closed.append(event) }
             }
         }
         let wasBlocked = (tap.isBlocked, channel.isBlocked)
         if tap.isBlocked { tap.flush() }
-        if channel.isBlocked { channel.flush() }
+        if channel.isBlocked { channel.sendQueuedPackets() }
         // Handle commands before libslirp reads its sockets, so that a reset command precedes the EOF of its connection.
         if readsCommands { processCommands(slirp) }
         for event in closed {
@@ -132,7 +133,7 @@ package final class UserSpaceStack {
         if readsFrames || isSettling { processFrames(slirp) }
         let now = MonotonicTime.current()
         if let deadline = gate.nextDeadline, deadline <= now {
-            applyGateDecision(slirp) { $0.tick(at: now, effects: &$1) }
+            updateGateAndPerformEffects(slirp) { $0.tick(at: now, effects: &$1) }
         }
         if wasBlocked.0 != tap.isBlocked || wasBlocked.1 != channel.isBlocked { updateEpollInterest() }
         switch churn.pollHighCloseRateChange(at: now) {
@@ -190,43 +191,45 @@ package final class UserSpaceStack {
                 isSettling = false
                 return
             }
-            processFrame(frame, slirp, hasReadCommands: false)
+            filterAndHandleWorkloadFrame(frame, slirp, hasReadCommands: false)
             feedQueuedFrames(slirp)
         }
     }
 
-    private func processFrame(
+    private func filterAndHandleWorkloadFrame(
         _ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasReadCommands hasHeard: Bool
     ) {
-        var effects = takeSpareEffectsArray()
-        gate.filterWorkloadFrame(frame.bytes, at: .current(), hasReadCommands: hasHeard, effects: &effects)
+        var effects = takeReusableEffectsBuffer()
+        gate.filterWorkloadFrame(
+            frame.bytes, at: .current(), hasReadSidecarCommands: hasHeard, effects: &effects)
         for effect in effects { perform(effect, slirp, received: frame) }
         recycleEffectsArray(&effects)
     }
 
     /// Returns an empty effects array that reuses earlier storage, so that handling a frame doesn't allocate.
-    private func takeSpareEffectsArray() -> [StackGate.Effect] {
+    private func takeReusableEffectsBuffer() -> [StackPacketFilter.PacketAction] {
         defer { spareEffects = [] }
         return spareEffects
     }
 
-    private func recycleEffectsArray(_ effects: inout [StackGate.Effect]) {
+    private func recycleEffectsArray(_ effects: inout [StackPacketFilter.PacketAction]) {
         effects.removeAll(keepingCapacity: true)
         swap(&spareEffects, &effects)
     }
 
     /// Calls `decide` on the gate, and performs the resulting effects.
-    func applyGateDecision(
-        _ slirp: SlirpStack, _ decide: (inout StackGate, inout [StackGate.Effect]) -> Void
+    func updateGateAndPerformEffects(
+        _ slirp: SlirpStack,
+        _ decide: (inout StackPacketFilter, inout [StackPacketFilter.PacketAction]) -> Void
     ) {
-        var effects: [StackGate.Effect] = []
+        var effects: [StackPacketFilter.PacketAction] = []
         decide(&gate, &effects)
         for effect in effects { perform(effect, slirp, received: nil) }
         feedQueuedFrames(slirp)
     }
 
     private func perform(
-        _ effect: StackGate.Effect, _ slirp: SlirpStack, received: UnsafeRawBufferPointer?
+        _ effect: StackPacketFilter.PacketAction, _ slirp: SlirpStack, received: UnsafeRawBufferPointer?
     ) {
         switch effect {
         case .input(let flow):
@@ -236,25 +239,25 @@ package final class UserSpaceStack {
             feedFrame(received, to: slirp, flow: flow)
             if !current.hasOpened {
                 let now = MonotonicTime.current()
-                applyGateDecision(slirp) { $0.handleSocketOpenFailure(flow, at: now, effects: &$1) }
+                updateGateAndPerformEffects(slirp) { $0.handleSocketOpenFailure(flow, at: now, effects: &$1) }
             }
         case .inject(let frame, let flow): feedFrame(frame, to: slirp, flow: flow)
         case .forward(let endpoint):
             slirp.redirectConnections(to: endpoint, toUnixSocket: "/" + UserSpaceStack.socketName)
         case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.setResetOnClose(socket, false) }
         case .transmit(let frame): frame.withUnsafeBytes { tap.write($0) }
-        case .report(let report): self.sendReport(report)
+        case .report(let report): self.sendReportToSidecar(report)
         case .hearSidecar:
             processCommands(slirp)
-            if let received { processFrame(received, slirp, hasReadCommands: true) }
+            if let received { filterAndHandleWorkloadFrame(received, slirp, hasReadCommands: true) }
         }
     }
 
-    func feedFrame(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlow?) {
+    func feedFrame(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlowKey?) {
         frame.withUnsafeBytes { feedFrame($0, to: slirp, flow: flow) }
     }
 
-    private func feedFrame(_ frame: UnsafeRawBufferPointer, to slirp: SlirpStack, flow: StackFlow?) {
+    private func feedFrame(_ frame: UnsafeRawBufferPointer, to slirp: SlirpStack, flow: StackFlowKey?) {
         current = (flow, false)
         slirp.inputFrame(frame)
         current.flow = nil
@@ -276,8 +279,8 @@ package final class UserSpaceStack {
                 return
             case .message(let bytes, let flow):
                 if flow >= 0 { close(flow) }
-                do throws(StackMessageError) {
-                    process(try StackCommand(bytes), slirp)
+                do throws(UserSpaceStackMessageError) {
+                    process(try UserSpaceStackCommand(bytes), slirp)
                 } catch {
                     UserSpaceStack.log("the sidecar sent an unreadable message: \(error)")
                     isEnded = true
@@ -287,34 +290,38 @@ package final class UserSpaceStack {
         }
     }
 
-    private func process(_ command: StackCommand, _ slirp: SlirpStack) {
+    private func process(_ command: UserSpaceStackCommand, _ slirp: SlirpStack) {
         let now = MonotonicTime.current()
         switch command {
         case .answer(let id, let answer):
-            applyGateDecision(slirp) { $0.handleSidecarAnswer(id, answer, at: now, effects: &$1) }
+            updateGateAndPerformEffects(slirp) { $0.handleSidecarAnswer(id, answer, at: now, effects: &$1) }
         case .serve(let endpoint): gate.preauthorizeConnections(to: endpoint)
         case .withdraw(let endpoint): gate.removePreauthorization(endpoint)
         case .datagram(let tuple, let data):
-            applyGateDecision(slirp) { $0.deliverDatagramToWorkload(tuple, data, effects: &$1) }
-        case .unreachable(let tuple): applyGateDecision(slirp) { $0.sendPortUnreachable(tuple, effects: &$1) }
-        case .reset(let tuple): applyGateDecision(slirp) { $0.resetConnection(tuple, effects: &$1) }
+            updateGateAndPerformEffects(slirp) { $0.deliverDatagramToWorkload(tuple, data, effects: &$1) }
+        case .unreachable(let tuple):
+            updateGateAndPerformEffects(slirp) { $0.sendPortUnreachable(tuple, effects: &$1) }
+        case .reset(let tuple): updateGateAndPerformEffects(slirp) { $0.resetConnection(tuple, effects: &$1) }
         case .resetAfterData(let tuple): gate.scheduleResetAfterPendingData(tuple, at: now)
-        case .finish(let tuple): applyGateDecision(slirp) { $0.handlePeerFIN(tuple, effects: &$1) }
+        case .finish(let tuple): updateGateAndPerformEffects(slirp) { $0.handlePeerFIN(tuple, effects: &$1) }
         case .exchangeEnds: gate.exchangesEnds = true
-        case .abandon: abandonEgressConnections(slirp)
+        case .abandon: resetAllEgressConnections(slirp)
         case .revoke(let endpoint, let flowProtocol):
-            applyGateDecision(slirp) { $0.revokeEgress(endpoint, flowProtocol, at: now, effects: &$1) }
+            updateGateAndPerformEffects(slirp) {
+                $0.revokeEgress(endpoint, flowProtocol, at: now, effects: &$1)
+            }
         case .allow(let endpoint, let flowProtocol, let until):
-            guard mayAllowEgress(to: endpoint.address, until: until),
+            guard passesDNSRebindingCheck(for: endpoint.address, allowedUntil: until),
                 gate.allowEgress(endpoint, flowProtocol, until: until, at: now)
             else { return UserSpaceStack.log("cannot allow egress to \(endpoint)") }
         case .revokeRange(let range):
-            applyGateDecision(slirp) { $0.revokeEgress(range, at: now, effects: &$1) }
+            updateGateAndPerformEffects(slirp) { $0.revokeEgress(range, at: now, effects: &$1) }
         case .settle: isSettling = true
-        case .disown(let tuple): applyGateDecision(slirp) { $0.resetOrphanedConnection(tuple, effects: &$1) }
+        case .disown(let tuple):
+            updateGateAndPerformEffects(slirp) { $0.resetOrphanedConnection(tuple, effects: &$1) }
         case .allowRange(let range, let until):
             let address = range.addresses.singleAddress?.v4.map(IPv4Address.init(number:))
-            guard address.map({ mayAllowEgress(to: $0, until: until) }) ?? true,
+            guard address.map({ passesDNSRebindingCheck(for: $0, allowedUntil: until) }) ?? true,
                 gate.allowEgress(range, until: until, at: now)
             else { return UserSpaceStack.log("cannot allow egress to \(range)") }
         }
@@ -332,23 +339,24 @@ package final class UserSpaceStack {
 
     /// Returns false for a time-limited allowance to one of this host's addresses. Such allowances come from DNS answers, and the
     /// owner of a name could point it at this host.
-    private func mayAllowEgress(to address: IPv4Address, until: MonotonicTime?) -> Bool {
+    private func passesDNSRebindingCheck(for address: IPv4Address, allowedUntil until: MonotonicTime?) -> Bool
+    {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }
 
-    func sendReport(_ report: StackReport, flow: Int32 = -1) {
+    func sendReportToSidecar(_ report: UserSpaceStackReport, flowSocket flow: Int32 = -1) {
         // Drop the report if the queue is full, which means that the sidecar hasn't read for a long time. The effect is like
         // packet loss.
-        _ = channel.send(StackChannel.Packet(bytes: report.encoded(), flow: flow))
+        _ = channel.sendOrQueue(UserSpaceStackChannel.OutgoingPacket(bytes: report.encoded(), flow: flow))
         if channel.isBlocked { updateEpollInterest() }
     }
 
-    private func acceptAndReportFlow(_ id: StackConnectionID, _ flow: StackFlow) {
+    private func acceptAndPassSocketToSidecar(_ id: UserSpaceStackConnectionID, _ flow: StackFlowKey) {
         let accepted = mesh_accept_own(listener)
         guard accepted >= 0 else {
             return UserSpaceStack.log("can't accept the connection to \(flow.destination): error \(errno)")
         }
-        sendReport(.flow(id, gate.tuple(of: flow)), flow: accepted)
+        sendReportToSidecar(.flow(id, gate.addressFourTuple(of: flow)), flowSocket: accepted)
     }
 
     // MARK: Socket name and logging
@@ -363,9 +371,10 @@ package final class UserSpaceStack {
 
 extension UserSpaceStack: SlirpDelegate {
     func slirpDidEmitFrame(_ frame: UnsafeRawBufferPointer) {
-        let verdict: StackGate.FrameVerdict = gate.filterSlirpFrame(frame.bytes, at: .current()) {
+        let verdict: StackPacketFilter.FrameVerdict = gate.filterFrameToWorkload(frame.bytes, at: .current())
+        {
             flow, count in
-            hasReadUpToFIN(flow, afterByteCount: count)
+            hasSlirpReadAllDataBeforeFIN(on: flow, byteCount: count)
         }
         switch verdict {
         case .pass: tap.write(frame)
@@ -383,11 +392,11 @@ extension UserSpaceStack: SlirpDelegate {
         }
         current.hasOpened = true
         mayHoldMemory = true
-        var effects: [StackGate.Effect] = []
+        var effects: [StackPacketFilter.PacketAction] = []
         let question = gate.handleSocketOpened(current.flow, at: .current(), effects: &effects)
-        for case .report(let report) in effects { self.sendReport(report) }
+        for case .report(let report) in effects { self.sendReportToSidecar(report) }
         guard let question, let flow = current.flow else { return }
-        acceptAndReportFlow(question, flow)
+        acceptAndPassSocketToSidecar(question, flow)
     }
 
     func slirpWillCloseSocket(_ descriptor: Int32) {
@@ -397,9 +406,9 @@ extension UserSpaceStack: SlirpDelegate {
         if let flow, isEgressTCPFlow(flow), gate.closeCause(of: flow) != .finished {
             Socket.setResetOnClose(descriptor)
         }
-        var effects: [StackGate.Effect] = []
+        var effects: [StackPacketFilter.PacketAction] = []
         gate.handleSocketClosed(flow, at: .current(), effects: &effects)
-        for case .report(let report) in effects { self.sendReport(report) }
+        for case .report(let report) in effects { self.sendReportToSidecar(report) }
     }
 
     func slirpDidReportError(_ message: String) {

@@ -4,7 +4,7 @@ extension Announcement {
     /// The key of the announcement extension that holds the instance's tag.
     private static let instanceKey = "instance"
 
-    package mutating func set(tag: InstanceAddressHashInput?) {
+    package mutating func setInstanceAddressTag(_ tag: InstanceAddressHashInput?) {
         extensions[Announcement.instanceKey] = tag.map { InstanceAddressAndDNSInfo($0).encoded }
     }
 

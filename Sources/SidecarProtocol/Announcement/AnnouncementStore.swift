@@ -45,7 +45,7 @@ package struct AnnouncementStore: Sendable {
     }
 
     /// The per-instance state that outlives its announcements: the highest incarnation seen, and any tombstone.
-    package struct InstanceRecord: Hashable, Sendable {
+    package struct InstanceIncarnationRecord: Hashable, Sendable {
         package var incarnation: UInt64
         /// The time by which all of the instance's announcements will have expired on every host.
         package var until: MonotonicTime
@@ -91,14 +91,14 @@ package struct AnnouncementStore: Sendable {
     private var chains: [[UInt8]: VerifiedCertificateChain] = [:]
     private var entries: [TopicID: [InstanceID: Entry]] = [:]
     private var waiting: [PendingAnnouncement] = []
-    package private(set) var memories: [InstanceID: InstanceRecord]
+    package private(set) var memories: [InstanceID: InstanceIncarnationRecord]
     package private(set) var announcementCount = 0
     /// A lower bound on the time at which the next announcement expires.
     package private(set) var nextExpiry: MonotonicTime?
 
     package init(
         bundle: TrustBundle, discoveryKey: DiscoveryKey, capacity: NodeCapacity = NodeCapacity(),
-        memories: [InstanceID: InstanceRecord] = [:]
+        memories: [InstanceID: InstanceIncarnationRecord] = [:]
     ) {
         self.capacity = capacity
         self.bundle = bundle
@@ -241,8 +241,8 @@ extension AnnouncementStore {
     }
 
     /// Removes and returns the announcements that were waiting for this certificate. Pass each of them to `verifyAndStoreAnnouncement` again.
-    package mutating func takePendingAnnouncements(
-        for certificateHash: [UInt8], at now: MonotonicTime
+    package mutating func takeAnnouncementsAwaitingCertificate(
+        withHash certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
         let ready = waiting.filter { $0.certificateHash == certificateHash }
             .map { (bytes: $0.bytes, age: $0.age + (now - $0.arrived)) }
@@ -304,7 +304,7 @@ extension AnnouncementStore {
     ) -> AnnouncementAcceptResult {
         do {
             guard let (announcement, chain) = try verifyAnnouncement(bytes, at: now) else {
-                return queueForCertificate(bytes, age: age, at: now)
+                return queueUntilCertificateArrives(bytes, age: age, at: now)
             }
             guard age < announcement.timeToLive else { return .stale }
             let known = entries[announcement.topic]?[announcement.instance]
@@ -314,8 +314,8 @@ extension AnnouncementStore {
             }
             let expires =
                 now.monotonic + announcement.remainingLifetime(under: chain.leaf, at: now.wall, age: age)
-            try recordIncarnation(
-                announcement.instance, incarnation: announcement.incarnation, until: expires,
+            try recordHighestIncarnation(
+                of: announcement.instance, incarnation: announcement.incarnation, retainUntil: expires,
                 at: now.monotonic)
             memories[announcement.instance]?.topics.insert(announcement.topic)
             entries[announcement.topic, default: [:]][announcement.instance] = Entry(
@@ -331,7 +331,9 @@ extension AnnouncementStore {
         }
     }
 
-    private mutating func queueForCertificate(_ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now)
+    private mutating func queueUntilCertificateArrives(
+        _ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now
+    )
         -> AnnouncementAcceptResult
     {
         guard let announcement = try? Announcement(canonical: bytes) else { return .stale }
@@ -347,15 +349,15 @@ extension AnnouncementStore {
     }
 
     /// Records that the instance has reached this incarnation, and retains that fact at least until `until`.
-    private mutating func recordIncarnation(
-        _ instance: InstanceID, incarnation: UInt64, until: MonotonicTime, at now: MonotonicTime
+    private mutating func recordHighestIncarnation(
+        of instance: InstanceID, incarnation: UInt64, retainUntil until: MonotonicTime, at now: MonotonicTime
     ) throws(AnnouncementStoreError) {
         guard var memory = memories[instance] else {
             if memories.count >= capacity.instances { evictOldestInstances(at: now) }
             guard memories.count < capacity.instances else {
                 throw .full("instances", limit: capacity.instances)
             }
-            memories[instance] = InstanceRecord(incarnation: incarnation, until: until)
+            memories[instance] = InstanceIncarnationRecord(incarnation: incarnation, until: until)
             return
         }
         memory.incarnation = max(memory.incarnation, incarnation)
@@ -398,8 +400,9 @@ extension AnnouncementStore {
         }
         // Retain the tombstone for a full announcement lifetime, because another node may hold a cancelled announcement for that
         // long after receiving it.
-        try recordIncarnation(
-            tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
+        try recordHighestIncarnation(
+            of: tombstone.instance, incarnation: tombstone.incarnation,
+            retainUntil: now + Limits.announcementLife,
             at: now)
         let burial = StoredTombstone(
             tombstone: tombstone, bytes: bytes, id: AnnouncementStore.gossipUpdateID(of: bytes),
@@ -417,12 +420,12 @@ extension AnnouncementStore {
     }
 
     /// Restores the instance records that an earlier node process saved to disk. Tombstones that can no longer be verified are skipped.
-    package mutating func restore(_ saved: [SavedInstanceRecord], at now: Now) {
+    package mutating func restore(_ saved: [ExitedInstanceRecord], at now: Now) {
         for item in saved where item.until > now.wall {
             let left = min(now.wall.duration(until: item.until), Limits.announcementLife)
             guard
-                (try? recordIncarnation(
-                    item.instance, incarnation: item.incarnation, until: now.monotonic + left,
+                (try? recordHighestIncarnation(
+                    of: item.instance, incarnation: item.incarnation, retainUntil: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
             // Skip the tombstone if the instance's certificate allows no topic to announce on. Earlier nodes saved such tombstones too.
@@ -441,7 +444,7 @@ extension AnnouncementStore {
 
     /// Removes expired certificates, and the records of instances whose announcements no host can still hold. This scans
     /// everything, so it should be called only occasionally.
-    package mutating func removeExpiredRecords(at now: Now) {
+    package mutating func removeExpiredInstancesAndChains(at now: Now) {
         memories = memories.filter { !$0.value.isExpired(at: now.monotonic) }
         chains = chains.filter { $0.value.isValid(at: now.wall) }
     }

@@ -25,15 +25,18 @@ package struct CallbackID: Hashable, Sendable {
     }
 
     /// Reads the ID from the first handshake message of a callback connection.
-    package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
+    package init(_ flight: InitialHandshakePacket) { bytes = flight.preamble.topic.bytes }
 
     /// Returns the first message that the callee sends on a callback connection. The message carries this ID.
-    package func firstHandshakeMessage(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
+    package func encodeCallbackOpeningMessage(domain: TrustDomainID, discoveryKey key: DiscoveryKey)
+        -> [UInt8]
+    {
         let versions = HandshakePreamble.versions
         let preamble = HandshakePreamble(
             pattern: .called, offered: versions, chosen: versions.upperBound, domain: domain,
             topic: TopicID(bytes)!)
-        return FirstFlight.encode(preamble, message: [], key: FirstFlight.tagKey(discoveryKey: key.bytes))
+        return InitialHandshakePacket.encode(
+            preamble, message: [], key: InitialHandshakePacket.authenticationTagKey(discoveryKey: key.bytes))
     }
 }
 
@@ -190,7 +193,7 @@ package struct RecentCallbackIDs: Sendable {
     package init() {}
 
     /// Adds an ID to the set. Returns false if it was already present.
-    package mutating func insert(_ number: CallbackID) -> Bool {
+    package mutating func insertIfNew(_ number: CallbackID) -> Bool {
         guard !newer.contains(number), !older.contains(number) else { return false }
         if newer.count >= Limits.passedCallsMaximum / 2 {
             older = newer

@@ -31,15 +31,15 @@ package struct Decision: Hashable, Sendable {
 package struct Authorizer {
     package let gate: DecisionEpochCounter
     @Boxed package private(set) var configuration: WorkloadConfiguration
-    private var rules: ConfiguredRules
+    private var rules: NamedAccessRules
     /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
     package private(set) var found: [ServicePort] = []
     /// This sidecar's identity, certificate expiry and required policy. Nil until its first certificate arrives.
-    package private(set) var standing: OwnCertificateState?
+    package private(set) var standing: OwnCertificateInfo?
     /// The signed policy being enforced, or nil until the first one arrives.
-    package private(set) var policy: PolicyInForce?
+    package private(set) var policy: ActivePolicySet?
 
-    package struct OwnCertificateState: Hashable {
+    package struct OwnCertificateInfo: Hashable {
         package var notAfter: WallTime
         /// The newest policy version that this sidecar's certificate refers to. The sidecar uses no older version for its decisions.
         package var head: PolicyEpochAndHash
@@ -90,12 +90,12 @@ package struct Authorizer {
     package init(configuration: WorkloadConfiguration, gate: DecisionEpochCounter) {
         self.configuration = configuration
         self.gate = gate
-        rules = ConfiguredRules(configuration)
+        rules = NamedAccessRules(configuration)
     }
 
     package mutating func setConfiguration(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
-        rules = ConfiguredRules(configuration)
+        rules = NamedAccessRules(configuration)
         gate.advanceEpoch()
     }
 
@@ -106,13 +106,13 @@ package struct Authorizer {
 
     package var servedPorts: [ServicePort] { rules.serves ?? found }
 
-    package mutating func setOwnCertificateState(_ standing: OwnCertificateState) {
+    package mutating func setOwnCertificateState(_ standing: OwnCertificateInfo) {
         guard standing != self.standing else { return }
         self.standing = standing
         gate.advanceEpoch()
     }
 
-    package mutating func setPolicy(_ policy: PolicyInForce) {
+    package mutating func setPolicy(_ policy: ActivePolicySet) {
         self.policy = policy
         gate.advanceEpoch()
     }
@@ -123,7 +123,7 @@ package struct Authorizer {
 
     /// Invalidates the permits of all flows by incrementing the decision epoch. Call this when an input that the authorizer
     /// doesn't store has changed, such as a peer's verdict on a port or a certificate's expiry.
-    package func invalidatePermits() { gate.advanceEpoch() }
+    package func invalidateAllFlowPermits() { gate.advanceEpoch() }
 
     /// The policy versions (heads) that this sidecar reports to its peers. A peer's version must match one of them. The list has
     /// several entries if several policies are in force together.
@@ -143,7 +143,7 @@ package struct Authorizer {
 }
 
 /// The parts of a config that each flow is checked against. Each rule is paired with its name as it appears in flow records.
-private struct ConfiguredRules {
+private struct NamedAccessRules {
     let calls: [(WorkloadConfiguration.OutboundAccessRule, name: String)]
     let accepts: [(WorkloadConfiguration.InboundAccessRule, name: String)]
     /// The configured served ports, or nil if they are discovered from the program's listening sockets.
@@ -160,34 +160,40 @@ private struct ConfiguredRules {
 
 extension Authorizer {
     /// Decides, at the caller, whether this workload may open a flow to `port` of `peer`.
-    package func mayCall(_ peer: Peer, port: ServicePort, isInspected: Bool? = nil, at now: Now) -> Decision {
-        let named = configurationDecision(peer.workload, port: port.port)
+    package func authorizeOutboundFlow(
+        to peer: Peer, port: ServicePort, isInspected: Bool? = nil, at now: Now
+    ) -> Decision {
+        let named = authorizeOutboundByConfig(to: peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
-        return applyPolicy(
-            .forFlow(from: standing.subject, to: peer.subject, port, isInspected: isInspected), to: named,
+        if let refusal = denialIfSessionIsInvalid(with: peer, at: now) { return refusal }
+        return restrictByPolicy(
+            .forInMeshFlow(from: standing.subject, to: peer.subject, port: port, isInspected: isInspected),
+            configDecision: named,
             at: now)
     }
 
     /// Decides, at the callee, whether `peer` may open a flow to `port` of this workload.
-    package func mayAccept(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
-        let served = mayServe(peer, port: port, at: now)
+    package func authorizeInboundFlow(from peer: Peer, port: ServicePort, at now: Now) -> Decision {
+        let served = authorizeInboundByConfigAndPolicy(from: peer, port: port, at: now)
         guard served.isAllowed else { return served }
-        return sessionDenial(of: peer, at: now) ?? served
+        return denialIfSessionIsInvalid(with: peer, at: now) ?? served
     }
 
-    /// Decides from the configuration and the policy whether `peer` may use `port`. Unlike `mayAccept`, ignores certificate
+    /// Decides from the configuration and the policy whether `peer` may use `port`. Unlike `authorizeInboundFlow`, ignores certificate
     /// expiry and the session's lease. The peer's sidecar tracks both of those itself.
-    package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
-        let named = mayServe(peer.workload, port: port)
+    package func authorizeInboundByConfigAndPolicy(from peer: Peer, port: ServicePort, at now: Now)
+        -> Decision
+    {
+        let named = authorizeInboundByConfig(from: peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        return applyPolicy(
-            .forFlow(from: peer.subject, to: standing.subject, port, isInspected: configuration.isHTTP(port)),
-            to: named, at: now)
+        return restrictByPolicy(
+            .forInMeshFlow(
+                from: peer.subject, to: standing.subject, port: port, isInspected: configuration.isHTTP(port)),
+            configDecision: named, at: now)
     }
 
     /// Decides whether `calls` lists the target workload and port, without considering the policy.
-    package func configurationDecision(_ target: WorkloadName, port: UInt16) -> Decision {
+    package func authorizeOutboundByConfig(to target: WorkloadName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
             return .allow(name)
@@ -196,7 +202,7 @@ extension Authorizer {
     }
 
     /// Decides from `serves` and `accepts` alone whether `caller` may use `port`. An unnamed workload serves no callers.
-    package func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
+    package func authorizeInboundByConfig(from caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard servedPorts.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port)
         else {
@@ -210,12 +216,12 @@ extension Authorizer {
     }
 
     /// Applies the policy, which can only restrict what a configuration allows.
-    func applyPolicy(
-        _ question: @autoclosure () -> PolicyQuery, to named: Decision, at now: Now
+    func restrictByPolicy(
+        _ question: @autoclosure () -> PolicyQuery, configDecision named: Decision, at now: Now
     ) -> Decision {
         if lacksRequiredPolicy { return .deny("policy \(standing?.head.epoch ?? 0) hasn't come yet") }
         guard let policy else { return named }
-        let (verdict, audited) = policy.verdict(question(), at: now)
+        let (verdict, audited) = policy.strictestVerdict(for: question(), at: now)
         guard verdict.isAllowed else { return .deny(verdict.rule ?? "policy", verdict.reason) }
         var rule = named.rule
         if let allowing = verdict.rule { rule += ", \(allowing)" }
@@ -227,10 +233,11 @@ extension Authorizer {
 
     /// Returns a denial if the policy forbids state replication with `peer`, and otherwise nil. Policy rules apply only to flows.
     /// Replication is stopped by revocations, locks on an identity, and missing freshness beacons.
-    package func replicationDenial(from peer: Peer, at now: Now) -> Decision? {
+    package func policyDenialOfReplication(with peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if lacksRequiredPolicy { return .deny("policy \(standing.head.epoch) hasn't come yet") }
-        guard let verdict = policy?.denialOfAllTraffic(of: [standing.subject, peer.subject], at: now) else {
+        guard let verdict = policy?.verdictBlockingAllTraffic(of: [standing.subject, peer.subject], at: now)
+        else {
             return nil
         }
         return .deny(verdict.rule ?? "policy", verdict.reason)
@@ -238,7 +245,7 @@ extension Authorizer {
 
     /// Checks the session with `peer`. Returns a denial if a certificate is missing or has expired, if the two sidecars haven't
     /// agreed on a policy version, or if the session's lease has expired. Otherwise returns nil.
-    package func sessionDenial(of peer: Peer, at now: Now) -> Decision? {
+    package func denialIfSessionIsInvalid(with peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
         guard now.wall < peer.notAfter else { return .deny("peer's certificate has ended", .expiry) }
@@ -249,7 +256,9 @@ extension Authorizer {
     }
 
     /// Whether the policy revokes this certificate, so that nobody may have a session with it.
-    package func isRevoked(_ subject: PolicySubject) -> Bool { policy?.isRevoked(subject) ?? false }
+    package func isRevoked(_ subject: PolicySubject) -> Bool {
+        policy?.isCertificateOrIssuerRevoked(of: subject) ?? false
+    }
 
     package var isOwnCertificateRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
 }

@@ -88,7 +88,9 @@ package struct EgressLookupTable: Sendable {
 
     /// Stores the refused addresses from the latest lookup of `host`. Returns the newly refused ones, which the previous lookup
     /// didn't store.
-    package mutating func updateRefusedAddresses(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
+    package mutating func storeRefusedAddressesReturningNew(for host: String, _ addresses: [IPAddress])
+        -> [IPAddress]
+    {
         let before = names[host]?.refused ?? []
         names[host]?.refused = addresses
         return addresses.filter { !before.contains($0) }

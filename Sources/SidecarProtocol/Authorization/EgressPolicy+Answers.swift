@@ -39,14 +39,16 @@ extension EgressPolicy {
     /// Normally the list isn't applied: the workload's resolver has the same list, and applying it twice could resolve a name
     /// that doesn't exist. The exceptions are names listed in `egress` and single-label names, because the workload may not be
     /// allowed to query those names with a search suffix appended.
-    package func usesSearchList(for host: String) -> Bool { isHostListed(host) || !host.contains(".") }
+    package func appliesDNSSearchList(to host: String) -> Bool {
+        isHostListedInEgress(host) || !host.contains(".")
+    }
 
     /// Returns the scopes (this host, an attached network, or elsewhere) in which a reverse DNS lookup of an address outside the
     /// mesh is allowed. The set is empty if the lookup isn't allowed in any scope.
     ///
     /// The query reaches a name server that the address's owner chooses, so the lookup needs the same permission as a flow to the
     /// address.
-    package func reverseLookupScopes(of address: IPAddress, at now: MonotonicTime) -> Set<AddressScope> {
+    package func scopesAllowingReverseDNS(of address: IPAddress, at now: MonotonicTime) -> Set<AddressScope> {
         let all: Set<AddressScope> = [.host, .link, .elsewhere]
         // Allow the lookup in all scopes. The egress entry `public` already lets queries for any name reach the DNS servers, and
         // the entry `lan` already allows private networks.
@@ -54,7 +56,7 @@ extension EgressPolicy {
             return all
         }
         return all.filter { (scope: AddressScope) -> Bool in
-            grants.contains { (range: EgressRange, grant: Grant) -> Bool in
+            grants.contains { (range: EgressRange, grant: EgressGrant) -> Bool in
                 (grant.until.map { now < $0 } ?? true) && range.addresses.contains(address, at: scope)
             }
         }

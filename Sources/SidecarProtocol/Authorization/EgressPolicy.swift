@@ -13,7 +13,7 @@ package struct EgressPolicy: Sendable {
     typealias Line = WorkloadConfiguration.Egress
 
     /// A permission to open new flows until it expires. Flows that are already open may continue afterwards.
-    package struct Grant: Hashable, Sendable {
+    package struct EgressGrant: Hashable, Sendable {
         /// The `egress` entry that this permission comes from.
         var line: Line
         /// The expiry time, or nil if the permission lasts as long as the configuration contains the entry.
@@ -23,7 +23,7 @@ package struct EgressPolicy: Sendable {
     /// The allowed port ranges of each listed name or single address.
     private var ports: [String: [ClosedRange<UInt16>]] = [:]
     private var lines: Set<Line> = []
-    package private(set) var grants: [EgressRange: Grant] = [:]
+    package private(set) var grants: [EgressRange: EgressGrant] = [:]
     /// The number of open flows per destination. Flows may outlive their permissions.
     private var flows: [Endpoint: Int] = [:]
     /// Whether `egress` contains `public`, in which case every external name may be resolved.
@@ -35,19 +35,20 @@ package struct EgressPolicy: Sendable {
             lines.insert(line)
             switch line.destination {
             case .addresses(let addresses):
-                grants[EgressRange(addresses, line.ports)] = Grant(line: line, until: nil)
+                grants[EgressRange(addresses, line.ports)] = EgressGrant(line: line, until: nil)
             case .host(let host):
                 ports[host, default: []].append(line.ports)
                 guard let address = IPAddress(parsing: host) else { continue }
-                grants[EgressRange(EgressAddresses(address), line.ports)] = Grant(line: line, until: nil)
+                grants[EgressRange(EgressAddresses(address), line.ports)] = EgressGrant(
+                    line: line, until: nil)
             }
         }
     }
 
-    package func isHostListed(_ host: String) -> Bool { ports[host] != nil }
+    package func isHostListedInEgress(_ host: String) -> Bool { ports[host] != nil }
 
     /// Returns whether the workload may look up the addresses of `host`.
-    package func mayResolve(_ host: String) -> Bool { isPublic || isHostListed(host) }
+    package func mayResolve(_ host: String) -> Bool { isPublic || isHostListedInEgress(host) }
 
     /// The host names listed in `egress`, excluding literal addresses.
     package var names: [String] { ports.keys.filter { !NetworkAddressSyntax.isAddress($0) }.sorted() }
@@ -75,19 +76,19 @@ package struct EgressPolicy: Sendable {
     /// Returns the `egress` entry that allows flows to `host`, which is a name or an address, or nil if there is none.
     ///
     /// - Parameter scope: the scope of `host` relative to the workload's machine, if it is an address.
-    func egressEntry(allowing host: String, port: UInt16, at scope: AddressScope) -> Line? {
+    func egressEntry(allowing host: String, port: UInt16, addressScope scope: AddressScope) -> Line? {
         if let ports = ports[host]?.first(where: { $0.contains(port) }) { return Line(.host(host), ports) }
         guard let address = IPAddress(parsing: host) else {
             return lines.first { $0.destination == .addresses(.outside) && $0.ports.contains(port) }
         }
-        return grant(for: Endpoint(address, port), at: scope)?.line
+        return mostSpecificGrant(for: Endpoint(address, port), addressScope: scope)?.line
     }
 
     /// Applies a DNS answer for `host`. Returns the addresses that the workload may reach, and the ranges granted for them. A
     /// name that isn't listed in `egress` adds no grants: its addresses are allowed by the entry `public`, or by entries for
     /// those addresses.
-    package mutating func applyResolvedAddresses(
-        _ host: String, _ addresses: [IPAddress], until: MonotonicTime
+    package mutating func grantResolvedAddresses(
+        of host: String, addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {
         let usable = addresses.filter { allowsResolving(host, to: $0) }.prefix(Limits.egressAddressesMaximum)
         var given: [EgressRange] = []
@@ -95,8 +96,8 @@ package struct EgressPolicy: Sendable {
             for ports in allowedPorts(of: host) {
                 let range = EgressRange(EgressAddresses(address), ports)
                 if let known = grants[range], known.until == nil { continue }
-                if grants[range] == nil, !makeRoomForGrant() { continue }
-                grants[range] = Grant(line: Line(.host(host), ports), until: until)
+                if grants[range] == nil, !evictSoonestExpiringGrantIfFull() { continue }
+                grants[range] = EgressGrant(line: Line(.host(host), ports), until: until)
                 given.append(range)
             }
         }
@@ -116,7 +117,7 @@ package struct EgressPolicy: Sendable {
     }
 
     /// Evicts the grant that expires first if the table is full. Returns false if it is full and no grant has an expiry.
-    private mutating func makeRoomForGrant() -> Bool {
+    private mutating func evictSoonestExpiringGrantIfFull() -> Bool {
         guard grants.count >= Limits.egressGrantsMaximum else { return true }
         let ending = grants.compactMap { range, grant in grant.until.map { (range, $0) } }
         guard let first = ending.min(by: { $0.1 < $1.1 }) else { return false }
@@ -126,11 +127,11 @@ package struct EgressPolicy: Sendable {
 
     /// Returns the rule that allows `endpoint`, as text for flow records.
     package func ruleDescription(for endpoint: Endpoint) -> String? {
-        grant(for: endpoint).map { "egress \($0.line.spelling)" }
+        mostSpecificGrant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
     /// Returns the most specific grant for `endpoint`, preferring a single address to a network.
-    func grant(for endpoint: Endpoint, at scope: AddressScope = .link) -> Grant? {
+    func mostSpecificGrant(for endpoint: Endpoint, addressScope scope: AddressScope = .link) -> EgressGrant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
         let found = grants.filter { $0.key.contains(endpoint, at: scope) }
         return found.first { $0.key.addresses.singleAddress != nil }?.value
@@ -155,7 +156,7 @@ package struct EgressPolicy: Sendable {
         flows[endpoint] = count > 1 ? count - 1 : nil
     }
 
-    package mutating func dropExpiredGrants(at now: MonotonicTime) {
+    package mutating func removeExpiredEgressGrants(at now: MonotonicTime) {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 

@@ -35,7 +35,7 @@ extension EgressPolicy {
 
     /// Why a flow to `endpoint` was refused.
     package func denialReason(for endpoint: Endpoint) -> String {
-        let line = grant(for: endpoint)?.line
+        let line = mostSpecificGrant(for: endpoint)?.line
         switch line?.destination {
         case .host: return ruleDescription(for: endpoint) ?? RefusalAdvice.noEgress
         case .addresses(.lan):

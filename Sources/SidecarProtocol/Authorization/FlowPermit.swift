@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-// Only `Authorizer.permit` creates permits, because the initializer is private to this file. The decision epoch is a counter that
+// Only `Authorizer.makeFlowPermit` creates permits, because the initializer is private to this file. The decision epoch is a counter that
 // is incremented by any change that could affect an authorization decision. Every data path first calls the permit's
 // `authorizeAndCountSent` or `authorizeAndCountReceived`. These compare the epoch in which the permit was last confirmed with the
 // current epoch. After an increment, the sidecar reauthorizes all live permits before it reads another byte: it confirms the
@@ -112,7 +112,7 @@ package final class FlowPermit {
 
 extension Authorizer {
     /// Returns a new flow permit, or nil if the decision is a denial. This is the only way to create a permit.
-    package func permit(for decision: Decision) -> FlowPermit? {
+    package func makeFlowPermit(for decision: Decision) -> FlowPermit? {
         decision.isAllowed ? FlowPermit(gate: gate) : nil
     }
 }

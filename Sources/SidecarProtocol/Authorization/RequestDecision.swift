@@ -53,9 +53,9 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
         guard outsideRules == nil || outsideRule != nil else { return .refused(.noOutsideRule) }
         let rule: RequestRule? = rules?.first { $0.allows(method, path) }
         guard rules == nil || rule != nil else { return .refused(.noRule) }
-        var objection: RequestRefusal?
+        var objection: RequestRefusalReason?
         for restriction in restrictions {
-            guard let refusal = restriction.refusal(of: method, path) else { continue }
+            guard let refusal = restriction.refusalReason(method: method, path: path) else { continue }
             if restriction.isEnforced { return .refused(refusal) }
             objection = refusal
         }
@@ -90,7 +90,7 @@ package struct RequestRestriction: Hashable, Sendable {
         self.allowed = allowed
     }
 
-    fileprivate func refusal(of method: String, _ path: RequestPath) -> RequestRefusal? {
+    fileprivate func refusalReason(method: String, path: RequestPath) -> RequestRefusalReason? {
         guard let readings = denied.isEmpty ? [] : path.lenientInterpretations else { return .ambiguousPath }
         let isHidden: Bool = !denied.isEmpty && path.hasAmbiguousSegments
         for rule in denied
@@ -121,21 +121,21 @@ extension Authorizer {
             // For a workload's own published port, policy rules refer to the program's port instead of the published one.
             let named: ServicePort =
                 way == .ownPort ? configuration.programListeningPort(forDialled: port) : port
-            let question: PolicyQuery = queryIncludingPortAliases(
-                .forFlow(from: peer, to: standing.subject, named))
+            let question: PolicyQuery = extendingQueryToAliasPorts(
+                .forInMeshFlow(from: peer, to: standing.subject, port: named))
             // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override those
             // request rules.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
             let entries: [PolicyQuery] = entered.map {
-                queryIncludingPortAliases(PolicyQuery(from: .outside, to: $0, port: port))
+                extendingQueryToAliasPorts(PolicyQuery(from: .outside, to: $0, port: port))
             }
-            let time: PolicyClockReadings = policy.time(at: now)
+            let time: WallAndSteadyTime = policy.clockReadings(at: now)
             for each in policy.policies {
                 let found: [RequestRestriction?] =
-                    [each.requestRestriction(question, at: time)]
-                    + entries.map { each.requestRestriction($0, at: time, needsRule: false) }
+                    [each.httpRequestRestriction(for: question, at: time)]
+                    + entries.map { each.httpRequestRestriction(for: $0, at: time, needsRule: false) }
                 for case let restriction? in found where !restrictions.contains(restriction) {
                     restrictions.append(restriction)
                 }
@@ -147,7 +147,7 @@ extension Authorizer {
     }
 
     /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
-    private func queryIncludingPortAliases(_ question: PolicyQuery) -> PolicyQuery {
+    private func extendingQueryToAliasPorts(_ question: PolicyQuery) -> PolicyQuery {
         var result: PolicyQuery = question
         let target: ServicePort = configuration.programListeningPort(forDialled: question.port)
         let aliases: [ServicePort] = ([target] + configuration.targets.keys).filter {
@@ -166,8 +166,8 @@ extension Authorizer {
 
 package enum RequestDecision: Hashable, Sendable {
     /// The request is allowed. `objection` is the refusal that a policy in audit mode would have caused.
-    case allowed(rule: String, objection: RequestRefusal? = nil)
-    case refused(RequestRefusal)
+    case allowed(rule: String, objection: RequestRefusalReason? = nil)
+    case refused(RequestRefusalReason)
 
     /// The text that stands in for the rule's name when a request is allowed because the caller has no request rules.
     package static let anyRule: String = "any"
@@ -175,7 +175,7 @@ package enum RequestDecision: Hashable, Sendable {
     package static let noRule: String = "none"
 }
 
-package enum RequestRefusal: Hashable, Sendable {
+package enum RequestRefusalReason: Hashable, Sendable {
     case noRule
     /// Another workload forwarded the request for an outside client, and no request rule for `outside/clients` allows it.
     case noOutsideRule
@@ -207,18 +207,19 @@ package enum RequestRefusal: Hashable, Sendable {
 }
 
 /// The details of a refused HTTP request, for its flow record.
-package struct RefusedRequest: Hashable, Sendable {
+package struct RefusedRequestDetails: Hashable, Sendable {
     package let peer: WorkloadName
     package let source: Endpoint
     package let port: ServicePort
     /// The method and the printable path.
     package let request: String
-    package let refusal: RequestRefusal
+    package let refusal: RequestRefusalReason
     /// False if the request passed, because the policy is in audit mode.
     package let isEnforced: Bool
 
     package init(
-        peer: WorkloadName, source: Endpoint, port: ServicePort, request: String, refusal: RequestRefusal,
+        peer: WorkloadName, source: Endpoint, port: ServicePort, request: String,
+        refusal: RequestRefusalReason,
         isEnforced: Bool
     ) {
         self.peer = peer

@@ -20,7 +20,7 @@ extension Announcement {
     }
 
     /// Returns whether the announced workload may subscribe to a channel that matches `rules`. False positives are possible.
-    package func maySubscribe(_ rules: [ChannelRule], key: DiscoveryKey) -> Bool {
+    package func mightSubscribeToChannel(matching rules: [ChannelRule], key: DiscoveryKey) -> Bool {
         guard let mark = extensions[Announcement.channelsKey], !mark.isEmpty else { return true }
         let parts = Set(
             stride(from: 0, to: mark.count, by: 4).map { Array(mark[$0..<min($0 + 4, mark.count)]) })

@@ -10,34 +10,38 @@ extension Authorizer {
     /// Decides whether this workload may publish to `peer`.
     ///
     /// - Parameter channel: the channel's name, or nil to ask whether any channel is allowed.
-    package func mayPublish(_ channel: [UInt8]? = nil, to peer: Peer, at now: Now) -> Decision {
+    package func authorizePublishing(onChannel channel: [UInt8]? = nil, to peer: Peer, at now: Now)
+        -> Decision
+    {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
-        return decideChannel(
+        return decideChannelAccess(
             channel, isPublisher: true, peer, from: standing.subject, to: peer.subject, at: now)
     }
 
     /// Decides whether this workload may receive messages from the publisher `peer`, on `channel` or, if it is nil, on any channel.
-    package func mayReceive(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
+    package func authorizeReceiving(onChannel channel: [UInt8]? = nil, from peer: Peer, at now: Now)
+        -> Decision
+    {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
-        return decideChannel(
+        return decideChannelAccess(
             channel, isPublisher: false, peer, from: peer.subject, to: standing.subject, at: now)
     }
 
-    private func decideChannel(
+    private func decideChannelAccess(
         _ channel: [UInt8]?, isPublisher: Bool, _ peer: Peer, from: PolicySubject, to: PolicySubject,
         at now: Now
     ) -> Decision {
-        let named = configurationDecision(channel, isPublisher: isPublisher, with: peer.workload)
+        let named = channelDecisionFromConfig(channel, isPublisher: isPublisher, with: peer.workload)
         guard named.isAllowed else { return named }
-        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
+        if let refusal = denialIfSessionIsInvalid(with: peer, at: now) { return refusal }
         let question = PolicyQuery(
             from: from, to: to, port: VirtualAddressRange.statePort,
             channel: channel.map { .named($0) } ?? .any)
-        return applyPolicy(question, to: named, at: now)
+        return restrictByPolicy(question, configDecision: named, at: now)
     }
 
     /// Decides from `publishes` or `subscribes` alone whether the channel may be shared with `workload`.
-    func configurationDecision(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName)
+    func channelDecisionFromConfig(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName)
         -> Decision
     {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
@@ -61,8 +65,8 @@ package struct ChannelVerdictCache {
     /// Returns the cached verdict for `channel`, and calls `decide` if there is none.
     ///
     /// - Parameter epoch: the current decision epoch. Verdicts from another epoch are discarded.
-    package mutating func isAllowed(
-        _ channel: [UInt8], in epoch: DecisionEpoch, _ decide: () -> Bool
+    package mutating func isChannelAllowed(
+        _ channel: [UInt8], in epoch: DecisionEpoch, onCacheMiss decide: () -> Bool
     ) -> Bool {
         if epoch != self.epoch || known.count >= Limits.channelVerdictsMaximum {
             self.epoch = epoch

@@ -8,7 +8,7 @@ package enum GuestTokenMessage: Hashable, Sendable {
     case fetch([[UInt8]])
     /// The next bytes of a `SharedGuestToken`, which may be larger than a message.
     case part([UInt8], isLast: Bool)
-    /// Forwards a guest's `GuestRequest` to a manager for signing.
+    /// Forwards a guest's `GuestJoinRequest` to a manager for signing.
     case certify(number: UInt64, recordID: [UInt8], request: [UInt8])
     /// The manager's encoded `HostAdminReply` to a `certify` message.
     case certified(number: UInt64, reply: [UInt8])

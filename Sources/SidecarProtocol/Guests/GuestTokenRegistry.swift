@@ -17,9 +17,9 @@ package struct GuestTokenRegistry: Equatable, Sendable {
         /// The trust bundle whose hash is in the token.
         package let bundle: [UInt8]
 
-        package var id: [UInt8] { Token.id(ofProofHash: proofHash) }
+        package var id: [UInt8] { Token.tokenID(forProofHash: proofHash) }
 
-        static func id(ofProofHash hash: [UInt8]) -> [UInt8] { Array(hash.prefix(16)) }
+        static func tokenID(forProofHash hash: [UInt8]) -> [UInt8] { Array(hash.prefix(16)) }
 
         package func isActive(at now: WallTime) -> Bool { !isCancelled && now < expires }
 
@@ -76,8 +76,8 @@ package struct GuestTokenRegistry: Equatable, Sendable {
 extension GuestTokenRegistry.Token {
     /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
     package func guestCertificateContents(
-        _ request: IssuerCertificateRequest, to domain: String,
-        for life: MonotonicTime.Duration = Limits.guestLifetime,
+        for request: IssuerCertificateRequest, domain: String,
+        lifetime life: MonotonicTime.Duration = Limits.guestLifetime,
         serial: UInt64, at now: WallTime
     ) throws(JoinRefusal) -> CertificateContents {
         guard !isCancelled else { throw .guestTokenCancelled }

@@ -24,7 +24,7 @@ package struct GuestTokenStore: Equatable, Sendable {
     package mutating func insert(
         _ token: SharedGuestToken, _ bundle: TrustBundle, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) -> Bool {
-        guard record(token.recordID) == nil, token.isVerified(by: bundle) else { return false }
+        guard record(token.recordID) == nil, token.hasTrustedSignature(in: bundle) else { return false }
         records.removeAll { $0.terms.expires + Limits.guestTokenMemory < now }
         if records.count >= Limits.sharedGuestTokensMaximum {
             guard !isRevoked(token.terms.id),

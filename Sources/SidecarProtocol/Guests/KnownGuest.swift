@@ -24,7 +24,7 @@ package struct KnownGuest: Hashable, Sendable {
         }
 
         /// Sorts the instances, and returns as many from the start as fit into a message between nodes.
-        package static func instancesFittingInOneMessage(_ all: [Instance]) -> [Instance] {
+        package static func sortedPrefixFittingInNodeMessage(_ all: [Instance]) -> [Instance] {
             var room: Int = Limits.nodeRecordBytesMaximum / 2
             return all.sorted { ($0.workload, $0.id.bytes.hex) < ($1.workload, $1.id.bytes.hex) }.prefix {
                 room -= $0.item.encoded().count

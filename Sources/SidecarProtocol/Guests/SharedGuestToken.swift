@@ -66,7 +66,7 @@ package struct SharedGuestToken: Hashable, Sendable {
             canonical: SignedBytes(body: body.encoded(), context: .guestToken, signedBy: root).encoded())
     }
 
-    /// Decodes a token without verifying its signature; see `isVerified`.
+    /// Decodes a token without verifying its signature; see `hasTrustedSignature`.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         signed = try SignedBytes(canonical: bytes)
         let (schema, fields) = try CBORFields.decodeMessage(
@@ -86,14 +86,14 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// each token that stays valid. Wider rights would change the hash, so the removed root can't widen the token's rights.
     package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
 
-    package func isVerified(by bundle: TrustBundle) -> Bool {
-        isSignerTrusted(bundle.roster)
+    package func hasTrustedSignature(in bundle: TrustBundle) -> Bool {
+        isSigningRootTrusted(in: bundle.roster)
             && bundle.roots.contains {
                 $0.signingKey.keyID == signer && signed.isValid(context: .guestToken, signedBy: $0.signingKey)
             }
     }
 
-    private func isSignerTrusted(_ roster: ManagerRoster) -> Bool {
+    private func isSigningRootTrusted(in roster: ManagerRoster) -> Bool {
         roster.isRootActive(signer) || roster.isKeyKeptValid(termsID, afterRemovalOfRoot: signer)
     }
 
@@ -102,13 +102,13 @@ package struct SharedGuestToken: Hashable, Sendable {
     /// - Parameter isRevoked: returns whether the policy revokes a key ID or a token ID.
     package func state(in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime) -> State {
         if isRevoked(terms.id) { return .cancelled }
-        guard isSignerTrusted(roster) else { return .ended }
+        guard isSigningRootTrusted(in: roster) else { return .ended }
         return now < terms.expires ? .active : .expired
     }
 
     /// Returns the certificate request contained in `request`. Throws unless this token entitles the guest to that certificate.
     package func validateGuestRequest(
-        _ request: GuestRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
+        _ request: GuestJoinRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) throws(JoinRefusal) -> IssuerCertificateRequest {
         guard request.isSigned(by: verifier) else { throw .unknown }
         switch state(in: roster, isRevoked: isRevoked, at: now) {

@@ -14,23 +14,25 @@ import Identity
 import Primitives
 import Workloads
 
-package enum Locality: Int, Comparable, Sendable, CaseIterable {
+package enum InstanceProximity: Int, Comparable, Sendable, CaseIterable {
     case host, zone, elsewhere
 
-    package static func < (left: Locality, right: Locality) -> Bool { left.rawValue < right.rawValue }
+    package static func < (left: InstanceProximity, right: InstanceProximity) -> Bool {
+        left.rawValue < right.rawValue
+    }
 }
 
 package struct InstanceSelector {
     package struct Candidate: Sendable {
         package var link: LinkID
-        package var locality: Locality
+        package var locality: InstanceProximity
         package var version: VersionPrefix?
         package var experience: InstanceStatistics
         /// The number of other callers' flows at the instance, as the instance reported it.
         package var others: Double
 
         package init(
-            link: LinkID, locality: Locality = .host, version: VersionPrefix? = nil,
+            link: LinkID, locality: InstanceProximity = .host, version: VersionPrefix? = nil,
             experience: InstanceStatistics = .init(), others: Double = 0
         ) {
             self.link = link
@@ -53,14 +55,14 @@ package struct InstanceSelector {
     ///   - split: the weights of the callee's versions, and the number (`point`) that selects a version for this flow.
     ///   - chances: the random number generator.
     package static func selectCandidate(
-        from all: [Candidate], split: (shares: VersionShares, point: UInt64)? = nil,
+        from all: [Candidate], split: (shares: ParsedTrafficSplit, point: UInt64)? = nil,
         at now: MonotonicTime, using chances: inout some RandomNumberGenerator
     ) -> Candidate? {
         var left = healthyCandidates(all, at: now)
         if let split { left = candidatesOfChosenVersion(left, split.shares, split.point) }
         guard left.count > 1 else { return left.first }
-        if let tried = left.first(where: { $0.experience.isDueForTrialFlow(at: now) }) { return tried }
-        return InstanceSelector(left, at: now).nearestAcceptableCandidate(left, &chances)
+        if let tried = left.first(where: { $0.experience.isDueForRecoveryTrial(at: now) }) { return tried }
+        return InstanceSelector(left, at: now).pickCandidatePreferringNearby(left, using: &chances)
     }
 
     private init(_ candidates: [Candidate], at now: MonotonicTime) {
@@ -85,11 +87,11 @@ package struct InstanceSelector {
     /// without instances is skipped, so the other versions get its share. Returns all candidates if no version in the split is
     /// running.
     static func candidatesOfChosenVersion(
-        _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
+        _ candidates: [Candidate], _ shares: ParsedTrafficSplit, _ point: UInt64
     ) -> [Candidate] {
         let groups = candidates.map { shares.shareIndex(of: $0.version) }
         let weights = shares.weights.enumerated().map { groups.contains($0.offset) ? $0.element : 0 }
-        guard let chosen = TrafficSplitSequence.weightedIndex(of: point, weights: weights) else {
+        guard let chosen = TrafficSplitPointGenerator.weightedIndex(of: point, weights: weights) else {
             return candidates
         }
         return zip(candidates, groups).filter { $0.1 == chosen }.map(\.0)
@@ -97,23 +99,23 @@ package struct InstanceSelector {
 
     // MARK: Locality
 
-    private func nearestAcceptableCandidate(
-        _ candidates: [Candidate], _ chances: inout some RandomNumberGenerator
+    private func pickCandidatePreferringNearby(
+        _ candidates: [Candidate], using chances: inout some RandomNumberGenerator
     ) -> Candidate? {
         var best: Candidate?
-        for locality in Locality.allCases {
+        for locality in InstanceProximity.allCases {
             let tier = candidates.filter { $0.locality == locality }
             guard let next = betterOfTwoRandomCandidates(of: tier, &chances) else { continue }
             guard let near = best else {
                 best = next
                 continue
             }
-            if isClearlyWorse(near, than: next) { best = next }
+            if isClearlySlowerOrBusier(near, than: next) { best = next }
         }
         return best
     }
 
-    private func isClearlyWorse(_ near: Candidate, than far: Candidate) -> Bool {
+    private func isClearlySlowerOrBusier(_ near: Candidate, than far: Candidate) -> Bool {
         if near.load > 4 * far.load + 100 { return true }
         let latency = latency(near)
         guard far.experience.averageLatency != nil else {
@@ -136,7 +138,7 @@ package struct InstanceSelector {
     }
 
     private func latency(_ candidate: Candidate) -> Double {
-        candidate.experience.expectedLatency(at: now, best: bestLatency)
+        candidate.experience.estimatedLatency(at: now, decayingTowards: bestLatency)
     }
 
     /// Returns the candidate's latency multiplied by its load. The load is offset by 4, because a few flows more or less matter

@@ -22,9 +22,9 @@ package struct InstanceStatistics: Sendable {
     package private(set) var failed: UInt64 = 0
     package private(set) var pauses: UInt64 = 0
     /// The instance's current exclusion from load balancing: its reason and earliest end. Nil if it isn't excluded.
-    package private(set) var pause: Exclusion?
+    package private(set) var pause: LoadBalancerExclusion?
 
-    package struct Exclusion: Sendable {
+    package struct LoadBalancerExclusion: Sendable {
         package var reason: String
         package var end: MonotonicTime
         /// The number of consecutive exclusions without a success in between.
@@ -39,7 +39,7 @@ package struct InstanceStatistics: Sendable {
         pause.map { now < $0.end || $0.trial != nil } ?? false
     }
 
-    package func isDueForTrialFlow(at now: MonotonicTime) -> Bool {
+    package func isDueForRecoveryTrial(at now: MonotonicTime) -> Bool {
         pause != nil && !isExcludedFromBalancing(at: now)
     }
 
@@ -48,19 +48,19 @@ package struct InstanceStatistics: Sendable {
     package var averageLatency: MonotonicTime.Duration? { latency.map { .init(nanoseconds: UInt64($0)) } }
 
     /// Returns the estimated latency in nanoseconds. The measurement decays towards `best` as it ages.
-    func expectedLatency(at now: MonotonicTime, best: Double) -> Double {
+    func estimatedLatency(at now: MonotonicTime, decayingTowards best: Double) -> Double {
         guard let latency, latency > best else { return best }
-        return best + (latency - best) / (1 + relativeMeasurementAge(at: now))
+        return best + (latency - best) / (1 + latencyAgeInDecayPeriods(at: now))
     }
 
     /// Returns the age of the last latency measurement, in multiples of the decay time `memory`.
-    private func relativeMeasurementAge(at now: MonotonicTime) -> Double {
+    private func latencyAgeInDecayPeriods(at now: MonotonicTime) -> Double {
         (now - measuredAt).seconds / InstanceStatistics.memory.seconds
     }
 
-    package mutating func recordLatency(after duration: MonotonicTime.Duration, at now: MonotonicTime) {
+    package mutating func addLatencySample(_ duration: MonotonicTime.Duration, at now: MonotonicTime) {
         let sample = Double(duration.nanoseconds)
-        let age = relativeMeasurementAge(at: now)
+        let age = latencyAgeInDecayPeriods(at: now)
         latency = latency.map { $0 + (sample - $0) * max(0.3, age / (1 + age)) } ?? sample
         measuredAt = now
     }
@@ -70,7 +70,7 @@ package struct InstanceStatistics: Sendable {
     package mutating func recordFlowStart(_ flow: FlowHandle, isCounted: Bool = true, at now: MonotonicTime) {
         open += 1
         if isCounted { taken &+= 1 }
-        if isDueForTrialFlow(at: now) { pause?.trial = flow }
+        if isDueForRecoveryTrial(at: now) { pause?.trial = flow }
     }
 
     package mutating func recordFlowEnd(_ flow: FlowHandle) {
@@ -93,17 +93,18 @@ package struct InstanceStatistics: Sendable {
         let count = (pause?.count ?? 0) + 1
         let duration = Limits.instancePauseFirst * (1 << UInt64(min(count - 1, 10)))
         pauses &+= 1
-        pause = Exclusion(reason: reason, end: now + min(duration, Limits.instancePauseMaximum), count: count)
+        pause = LoadBalancerExclusion(
+            reason: reason, end: now + min(duration, Limits.instancePauseMaximum), count: count)
         return true
     }
 
     /// Adds the results of the requests that the HTTP process's load balancer has sent to this instance.
-    package mutating func addRequestSummary(_ summary: RequestSummary, at now: MonotonicTime) {
+    package mutating func addRequestSummary(_ summary: InstanceRequestStatistics, at now: MonotonicTime) {
         taken &+= summary.requests
         failed &+= summary.failures
         if let duration = summary.pause {
             if !isExcludedFromBalancing(at: now) { pauses &+= 1 }
-            pause = Exclusion(reason: RequestSummary.pauseReason, end: now + duration)
+            pause = LoadBalancerExclusion(reason: InstanceRequestStatistics.pauseReason, end: now + duration)
         } else if summary.requests > summary.failures {
             recordSuccess()
         }

@@ -28,7 +28,7 @@ package struct RequestBalancer {
 
     package enum BalancedRequestOutcome { case succeeded, failed, cancelled }
 
-    package enum SelectionContext {
+    package enum RequestConnectionContext {
         case request
         /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
@@ -49,14 +49,14 @@ package struct RequestBalancer {
         var latency: UInt64 = 0
         var lastDuration: UInt64?
         /// The request counts since the last summary, or nil if there were no requests or failures.
-        var summary: RequestSummary?
+        var summary: InstanceRequestStatistics?
 
         var load: Int { candidate.experience.open }
     }
 
     private var members: [InstanceState] = []
-    private var shares: VersionShares?
-    private var spread: TrafficSplitSequence
+    private var shares: ParsedTrafficSplit?
+    private var spread: TrafficSplitPointGenerator
     private var sequence: UInt64 = 0
 
     /// The latency difference, in nanoseconds, below which an instance isn't considered slow. A busy host's scheduler can delay
@@ -65,12 +65,12 @@ package struct RequestBalancer {
     private static let comparisonInterval: MonotonicTime.Duration = .seconds(10)
 
     package init(_ route: RequestRoutingTable) {
-        spread = TrafficSplitSequence(at: route.point)
+        spread = TrafficSplitPointGenerator(at: route.point)
         updateRoute(route)
     }
 
     package mutating func updateRoute(_ route: RequestRoutingTable) {
-        shares = route.split.map(VersionShares.init)
+        shares = route.split.map(ParsedTrafficSplit.init)
         members = route.instances.map { instance in
             var member: InstanceState =
                 instanceIndex(of: instance.link).map { members[$0] }
@@ -86,17 +86,17 @@ package struct RequestBalancer {
     private func instanceIndex(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
 
     /// Returns the state of the instance on `link`, or nil if the route doesn't list it.
-    package func instanceState(of link: LinkID?) -> RequestRoutingTable.InstanceAvailability? {
+    package func instanceAvailability(onSession link: LinkID?) -> RequestRoutingTable.InstanceAvailability? {
         instanceIndex(of: link).map { members[$0].state }
     }
 
-    package func hasOpenInstance(besides link: LinkID?) -> Bool {
+    package func hasAvailableInstance(besides link: LinkID?) -> Bool {
         members.contains { $0.state == .open && $0.candidate.link != link }
     }
 
     package var openInstanceCount: Int { members.count { $0.state == .open } }
 
-    package mutating func moveConnection(from old: LinkID?, to new: LinkID?) {
+    package mutating func transferConnectionCount(from old: LinkID?, to new: LinkID?) {
         // Don't go below zero, because an instance that has left the route and returned has lost its connection count.
         if let index = instanceIndex(of: old), members[index].connectionCount > 0 {
             members[index].connectionCount -= 1
@@ -108,16 +108,19 @@ package struct RequestBalancer {
 
     /// Returns the session of the instance that should get the request, or nil if no instance is open.
     package mutating func chooseInstance(
-        for need: SelectionContext = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
+        for need: RequestConnectionContext = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
     ) -> LinkID? {
-        if members.count == 1 { return hasOpenInstance(besides: avoided) ? members[0].candidate.link : nil }
+        if members.count == 1 {
+            return hasAvailableInstance(besides: avoided) ? members[0].candidate.link : nil
+        }
         var eligible: [InstanceSelector.Candidate] = InstanceSelector.healthyCandidates(
             members.compactMap { $0.state == .open && $0.candidate.link != avoided ? $0.candidate : nil },
             at: now)
         if let shares {
-            eligible = InstanceSelector.candidatesOfChosenVersion(eligible, shares, spread.nextPoint())
+            eligible = InstanceSelector.candidatesOfChosenVersion(
+                eligible, shares, spread.nextPointOnCircle())
         }
-        let trial: Int? = eligible.first { $0.experience.isDueForTrialFlow(at: now) }.flatMap {
+        let trial: Int? = eligible.first { $0.experience.isDueForRecoveryTrial(at: now) }.flatMap {
             instanceIndex(of: $0.link)
         }
         guard
@@ -132,7 +135,9 @@ package struct RequestBalancer {
         return members[chosen].candidate.link
     }
 
-    private func chooseInstanceIndex(for need: SelectionContext, among eligible: [Int], at now: MonotonicTime)
+    private func chooseInstanceIndex(
+        for need: RequestConnectionContext, among eligible: [Int], at now: MonotonicTime
+    )
         -> Int?
     {
         guard case .requestNear(let links, let connections) = need else {
@@ -157,7 +162,7 @@ package struct RequestBalancer {
     private func nextRoundRobinIndex(
         among eligible: [Int], byConnections: Bool = false, at now: MonotonicTime
     ) -> Int? {
-        func sortKey(_ index: Int) -> (Int, UInt64) {
+        func roundRobinSortKey(_ index: Int) -> (Int, UInt64) {
             (byConnections ? members[index].connectionCount : 0, members[index].turn)
         }
         guard
@@ -165,7 +170,7 @@ package struct RequestBalancer {
                 (members[$0].load, members[$0].turn) < (members[$1].load, members[$1].turn)
             })
         else { return nil }
-        for locality in Locality.allCases {
+        for locality in InstanceProximity.allCases {
             let tier: [Int] = eligible.filter { members[$0].candidate.locality == locality }
             guard let least = tier.lazy.map({ members[$0].load }).min(),
                 least <= 4 * members[idlest].load + 100
@@ -174,8 +179,8 @@ package struct RequestBalancer {
                 members[$0].load <= 2 * least + 8
                     && now >= members[$0].slowUntil
             }
-            if let next = ready.min(by: { sortKey($0) < sortKey($1) }) {
-                return latencyProbeTarget(for: next, among: eligible, at: now) ?? next
+            if let next = ready.min(by: { roundRobinSortKey($0) < roundRobinSortKey($1) }) {
+                return distantInstanceToProbe(insteadOf: next, among: eligible, at: now) ?? next
             }
         }
         return idlest
@@ -183,7 +188,9 @@ package struct RequestBalancer {
 
     /// Returns a more distant instance that should get this request as a latency probe, or nil. A near instance can be judged
     /// slow only by comparison, and distant instances otherwise get no requests to measure.
-    private func latencyProbeTarget(for near: Int, among eligible: [Int], at now: MonotonicTime) -> Int? {
+    private func distantInstanceToProbe(insteadOf near: Int, among eligible: [Int], at now: MonotonicTime)
+        -> Int?
+    {
         guard members[near].latency > Self.slowMargin else { return nil }
         let farther: [Int] = eligible.filter {
             members[$0].candidate.locality > members[near].candidate.locality
@@ -201,7 +208,7 @@ package struct RequestBalancer {
         sequence += 1
         let ticket = PendingRequest(link: link, number: FlowHandle(number: sequence), startedAt: now)
         members[index].candidate.experience.recordFlowStart(ticket.number, at: now)
-        updateSummary(index) { $0.requests += 1 }
+        updateRequestSummary(ofInstanceAt: index) { $0.requests += 1 }
         return ticket
     }
 
@@ -213,11 +220,11 @@ package struct RequestBalancer {
         guard let index = instanceIndex(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
             members[index].candidate.experience.recordSuccess()
-            recordLatency(index, now - ticket.startedAt, at: now)
+            recordLatency(ofInstanceAt: index, now - ticket.startedAt, at: now)
         } else if result == .failed || now >= ticket.overdueAt {
             _ = members[index].candidate.experience.recordFailure(
-                ticket.number, RequestSummary.pauseReason, at: now)
-            updateSummary(index) { $0.failures += 1 }
+                ticket.number, InstanceRequestStatistics.pauseReason, at: now)
+            updateRequestSummary(ofInstanceAt: index) { $0.failures += 1 }
         }
         members[index].candidate.experience.recordFlowEnd(ticket.number)
     }
@@ -225,7 +232,7 @@ package struct RequestBalancer {
     /// Updates an instance's latency from a response, and marks the instance as slow if another one is much faster. Slowness is
     /// judged only on a response, because an old latency may come from requests that were slow on all instances.
     private mutating func recordLatency(
-        _ index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime
+        ofInstanceAt index: Int, _ duration: MonotonicTime.Duration, at now: MonotonicTime
     ) {
         let latency: UInt64 = min(duration.nanoseconds, members[index].latency * 5 / 4 + 100_000)
         (members[index].latency, members[index].lastDuration) = (latency, duration.nanoseconds)
@@ -237,16 +244,20 @@ package struct RequestBalancer {
         members[index].slowUntil = isSlow ? now + min(.init(nanoseconds: 10 * latency), .seconds(10)) : now
     }
 
-    private mutating func updateSummary(_ index: Int, _ change: (inout RequestSummary) -> Void) {
-        var summary: RequestSummary =
-            members[index].summary ?? RequestSummary(link: members[index].candidate.link)
+    private mutating func updateRequestSummary(
+        ofInstanceAt index: Int, _ change: (inout InstanceRequestStatistics) -> Void
+    ) {
+        var summary: InstanceRequestStatistics =
+            members[index].summary ?? InstanceRequestStatistics(link: members[index].candidate.link)
         change(&summary)
         members[index].summary = summary
     }
 
-    package mutating func takeSummaries(at now: MonotonicTime) -> [RequestSummary] {
+    package mutating func takePerInstanceRequestSummaries(at now: MonotonicTime)
+        -> [InstanceRequestStatistics]
+    {
         members.indices.compactMap { index in
-            var summary: RequestSummary? = members[index].summary.take()
+            var summary: InstanceRequestStatistics? = members[index].summary.take()
             summary?.hasUnanswered = members[index].load > 0
             // Report that an instance is paused (excluded from selection) only if the route has other instances.
             if members.count > 1, let end = members[index].candidate.experience.pause?.end, now < end {

@@ -16,11 +16,11 @@ package struct RequestRoutingTable: Hashable, Sendable {
     package struct Instance: Hashable, Sendable {
         package let link: LinkID
         package let state: InstanceAvailability
-        package let locality: Locality
+        package let locality: InstanceProximity
         package let version: String
 
         package init(
-            link: LinkID, state: InstanceAvailability = .open, locality: Locality = .host,
+            link: LinkID, state: InstanceAvailability = .open, locality: InstanceProximity = .host,
             version: String = ""
         ) {
             self.link = link
@@ -32,7 +32,7 @@ package struct RequestRoutingTable: Hashable, Sendable {
 
     package var instances: [Instance]
     package var split: TrafficSplit?
-    /// The starting point of this caller's `TrafficSplitSequence`, which distributes requests over the callee's versions by their
+    /// The starting point of this caller's `TrafficSplitPointGenerator`, which distributes requests over the callee's versions by their
     /// weights.
     package let point: UInt64
 
@@ -44,7 +44,7 @@ package struct RequestRoutingTable: Hashable, Sendable {
 }
 
 /// The request statistics of one instance since the previous summary.
-package struct RequestSummary: Hashable, Sendable {
+package struct InstanceRequestStatistics: Hashable, Sendable {
     package static let pauseReason: String = "fails requests"
 
     package let link: LinkID
@@ -83,7 +83,7 @@ extension RequestRoutingTable {
     }
 }
 
-extension RequestSummary {
+extension InstanceRequestStatistics {
     package var item: CBOR {
         .array([
             .unsigned(link.number), .unsigned(requests), .unsigned(failures), .bool(hasUnanswered),

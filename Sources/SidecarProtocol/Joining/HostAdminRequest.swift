@@ -51,7 +51,7 @@ package enum HostAdminRequest: Hashable, Sendable {
     case cancelGuests(tokenID: [UInt8])
     /// Signs the public record of one of this manager's guest tokens, for sharing with other hosts. The reply is `guestToken`.
     case shareGuestToken(tokenID: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address])
-    /// Signs a certificate for a `GuestRequest` that uses any manager's `SharedGuestToken`. The reply is `certificate`.
+    /// Signs a certificate for a `GuestJoinRequest` that uses any manager's `SharedGuestToken`. The reply is `certificate`.
     case certifyGuest(token: [UInt8], request: [UInt8])
 
     package func encoded() -> [UInt8] {

@@ -24,7 +24,7 @@ extension HostRegistry {
     package init(canonical bytes: [UInt8]) throws(CBORError) {
         let (schema, fields) = try CBORFields.decodeMessage(bytes, of: "register of hosts")
         try fields.require(schema == 1)
-        self.init(hosts: try fields.array(0, atMost: Limits.registeredHostsMaximum).map(Host.init))
+        self.init(hosts: try fields.array(0, atMost: Limits.registeredHostsMaximum).map(RegisteredHost.init))
     }
 
     // MARK: Invitations
@@ -75,7 +75,7 @@ extension HostRegistry {
                 // before decoding the host.
                 var parts = try CBORFields(array: host, of: "host", atLeast: 3).elements
                 parts.insert(try fields.item(1), at: 2)
-                invitation.joined.append(try Host(.array(parts)))
+                invitation.joined.append(try RegisteredHost(.array(parts)))
             }
             found[try fields.bytes(0, count: 32)] = invitation
         }
@@ -83,7 +83,7 @@ extension HostRegistry {
     }
 }
 
-extension HostRegistry.Host {
+extension HostRegistry.RegisteredHost {
     fileprivate var encodedRights: [CBOR] {
         mayManage ? [.bool(true), .bool(true)] : mayOperate ? [.bool(true)] : []
     }

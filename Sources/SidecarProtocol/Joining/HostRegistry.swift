@@ -14,7 +14,7 @@ import Identity
 import Primitives
 
 package struct HostRegistry: Sendable {
-    package struct Host: Hashable, Sendable {
+    package struct RegisteredHost: Hashable, Sendable {
         package var name: String
         /// The key of the host's issuer.
         package var key: SigningPublicKey
@@ -39,17 +39,17 @@ package struct HostRegistry: Sendable {
         var until: MonotonicTime
         /// How many hosts may join by this invitation.
         var places: Int
-        var joined: [Host] = []
+        var joined: [RegisteredHost] = []
         var manages = false
         /// The trust bundle whose hash is in the join token. Empty if an earlier release created the invitation.
         var bundle: [UInt8] = []
     }
 
-    package private(set) var hosts: [Host]
+    package private(set) var hosts: [RegisteredHost]
     /// The invitations, keyed by the hash of each one's proof.
     var invitations: [[UInt8]: Invitation] = [:]
 
-    package init(hosts: [Host] = []) { self.hosts = hosts }
+    package init(hosts: [RegisteredHost] = []) { self.hosts = hosts }
 
     /// Creates an invitation.
     ///
@@ -89,8 +89,8 @@ package struct HostRegistry: Sendable {
     package mutating func admitHost(
         _ request: IssuerCertificateRequest, proof: [UInt8], ownName own: String,
         otherNames others: [String] = [],
-        managerKeyIDs managers: [[UInt8]] = [], renewing former: Host? = nil, at now: Now
-    ) throws(JoinRefusal) -> Host {
+        managerKeyIDs managers: [[UInt8]] = [], renewing former: RegisteredHost? = nil, at now: Now
+    ) throws(JoinRefusal) -> RegisteredHost {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
         if let host = invitation.joined.first(where: { $0.key == request.issuerKey }) {
@@ -109,7 +109,7 @@ package struct HostRegistry: Sendable {
         let name = HostRegistry.uniqueHostName(
             former?.name ?? request.host, besides: rest.map(\.name) + others + [own])
         if let former, name != former.name { throw .nameTaken(former.name) }
-        var host = Host(
+        var host = RegisteredHost(
             name: name, key: request.issuerKey,
             names: invitation.names.isEmpty ? former?.names ?? [] : invitation.names, joined: now.wall)
         host.mayOperate = host.names.contains(.everything)
@@ -123,7 +123,7 @@ package struct HostRegistry: Sendable {
     }
 
     /// Returns the registered host whose issuer requests a new certificate. Throws if it was never admitted or has been removed.
-    package func registeredHost(for request: IssuerCertificateRequest) throws(JoinRefusal) -> Host {
+    package func registeredHost(for request: IssuerCertificateRequest) throws(JoinRefusal) -> RegisteredHost {
         guard let host = hosts.first(where: { $0.key == request.issuerKey }) else {
             throw .unregistered(request.host)
         }
@@ -150,7 +150,9 @@ package struct HostRegistry: Sendable {
     }
 
     /// Returns the host that requests a certificate for operating the domain. Throws unless it is registered and entitled to one.
-    package func operatorHost(for request: PolicyOrOperatorKeyRequest) throws(JoinRefusal) -> Host {
+    package func authorizedOperatorHost(for request: PolicyOrOperatorKeyRequest) throws(JoinRefusal)
+        -> RegisteredHost
+    {
         guard let host = hosts.first(where: { $0.key == request.host }) else { throw .unregistered("?") }
         guard host.mayOperate, request.kind == .placement || request.kind == .policy else {
             throw .mayNotOperate(host.name)
@@ -191,7 +193,7 @@ package struct HostRegistry: Sendable {
     }
 }
 
-extension HostRegistry.Host {
+extension HostRegistry.RegisteredHost {
     /// Creates the registry entry of a host that asks to renew its issuer certificate. Although that certificate has expired, it
     /// still proves which host name and rights belong to the host's key.
     package init(
@@ -208,9 +210,9 @@ extension HostRegistry.Host {
     }
 
     /// Returns a certificate for the host's issuer, signed by `root`.
-    package func issuerCertificate(
-        of domain: String, by root: SigningKeyPair, at now: WallTime,
-        for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
+    package func makeIssuerCertificate(
+        trustDomain domain: String, signedBy root: SigningKeyPair, at now: WallTime,
+        lifetime life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> Certificate {
         var contents = CertificateContents(
             kind: .issuer, trustDomain: domain, subject: .host(name), signingKey: key,

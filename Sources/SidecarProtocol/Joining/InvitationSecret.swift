@@ -13,21 +13,26 @@ package struct InvitationSecret: Hashable, Sendable {
     }
 
     /// The pre-shared key of the handshake.
-    package var presharedKey: SecretBytes { SecretBytes(copying: deriveKey("mesh/1 key of an invitation")) }
+    package var presharedKey: SecretBytes {
+        SecretBytes(copying: deriveKey(forPurpose: "mesh/1 key of an invitation"))
+    }
     /// The key that authenticates the tag in the first handshake message.
-    package var tagKey: [UInt8] { deriveKey("mesh/1 preamble of an invitation") }
+    package var tagKey: [UInt8] { deriveKey(forPurpose: "mesh/1 preamble of an invitation") }
     /// An opaque ID for this invitation. The first handshake message carries this ID in place of a trust domain's ID.
-    package var opaqueDomainID: TrustDomainID { TrustDomainID(deriveKey("mesh/1 place of an invitation"))! }
+    package var opaqueDomainID: TrustDomainID {
+        TrustDomainID(deriveKey(forPurpose: "mesh/1 place of an invitation"))!
+    }
     /// A value derived from the secret, with which the node proves to the issuer that a joining host holds this invitation. The
     /// issuer never sees the secret itself.
-    package var proof: [UInt8] { deriveKey("mesh/1 proof of an invitation") }
+    package var proof: [UInt8] { deriveKey(forPurpose: "mesh/1 proof of an invitation") }
 
     /// The public ID of a guest token with this secret.
-    package var tokenID: [UInt8] { GuestTokenRegistry.Token.id(ofProofHash: SHA256.hash(proof)) }
+    package var tokenID: [UInt8] { GuestTokenRegistry.Token.tokenID(forProofHash: SHA256.hash(proof)) }
 
     /// The key pair that signs a guest's requests. Hosts hold its public key as the token's verifier.
     package var guestKey: SigningKeyPair {
-        SigningKeyPair(seed: SecretBytes(copying: deriveKey("mesh/1 signing key of an invitation")))
+        SigningKeyPair(
+            seed: SecretBytes(copying: deriveKey(forPurpose: "mesh/1 signing key of an invitation")))
     }
 
     /// Derives the secret of a guest's join session from the token's public key. Every host can derive this secret, which grants
@@ -37,5 +42,7 @@ package struct InvitationSecret: Hashable, Sendable {
         bytes = Array(hash.prefix(InvitationSecret.byteCount))
     }
 
-    private func deriveKey(_ purpose: String) -> [UInt8] { BLAKE2b.hash(Array(purpose.utf8), key: bytes) }
+    private func deriveKey(forPurpose purpose: String) -> [UInt8] {
+        BLAKE2b.hash(Array(purpose.utf8), key: bytes)
+    }
 }

@@ -60,10 +60,10 @@ extension JoinToken {
         let effects = values.indices.map {
             JoinTokenChecksum.checksumChanges(forCharacterAt: $0, tokenLength: values.count)
         }
-        let wanted = JoinTokenChecksum.checksumDifference(
+        let wanted = JoinTokenChecksum.computedXORStoredChecksum(
             of: JoinTokenBase32.packBytes(fromDigits: values).bytes)
         var found: Set<Int> = []
-        func tryCorrection(_ change: UInt8, at places: Range<Int>) {
+        func recordTypoIfFixValidates(_ change: UInt8, at places: Range<Int>) {
             let effect = places.reduce(0) { $0 ^ effects[$1][Int(change)] }
             guard effect == wanted else { return }
             var tried = values
@@ -71,9 +71,9 @@ extension JoinToken {
             if (try? JoinToken(values: tried)) != nil { found.insert(places.lowerBound) }
         }
         for index in values.indices {
-            for change in UInt8(1)..<32 { tryCorrection(change, at: index..<(index + 1)) }
+            for change in UInt8(1)..<32 { recordTypoIfFixValidates(change, at: index..<(index + 1)) }
             guard index > 0, values[index] != values[index - 1] else { continue }
-            tryCorrection(values[index] ^ values[index - 1], at: (index - 1)..<(index + 1))
+            recordTypoIfFixValidates(values[index] ^ values[index - 1], at: (index - 1)..<(index + 1))
         }
         guard found.count == 1, let index = found.first else { return nil }
         let start = index - index % JoinTokenBase32.groupCount
@@ -87,21 +87,21 @@ extension JoinToken {
 /// Computes the effect of typos on a token's checksum. CRC is linear, so the effect of flipping a bit doesn't depend on the other bits.
 private enum JoinTokenChecksum {
     /// Returns the computed checksum XOR the one stored in the token, which is zero if they match.
-    static func checksumDifference(of bytes: [UInt8]) -> UInt32 {
+    static func computedXORStoredChecksum(of bytes: [UInt8]) -> UInt32 {
         guard bytes.count > 4 else { return 1 }
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// Returns a table of how a typo in the character at `index` changes the result of `checksumDifference`. The table's index is
+    /// Returns a table of how a typo in the character at `index` changes the result of `computedXORStoredChecksum`. The table's index is
     /// the mask of bits that the typo flips.
     static func checksumChanges(forCharacterAt index: Int, tokenLength count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
-        let nothing = checksumDifference(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes)
+        let nothing = computedXORStoredChecksum(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes)
         var effects = [UInt32](repeating: 0, count: 32)
         for bit in 0..<5 {
             letters[index] = 1 << UInt8(bit)
             let effect =
-                checksumDifference(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes) ^ nothing
+                computedXORStoredChecksum(of: JoinTokenBase32.packBytes(fromDigits: letters).bytes) ^ nothing
             for change in 0..<32 where change >> bit & 1 == 1 { effects[change] ^= effect }
         }
         return effects

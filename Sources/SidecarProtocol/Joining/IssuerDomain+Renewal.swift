@@ -10,10 +10,10 @@ extension IssuerKeyMaterial {
         guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
         var domain = self
         guard let rootKey else {
-            let own = HostRegistry.Host(
+            let own = HostRegistry.RegisteredHost(
                 name: host, key: issuerKey.publicKey, names: issuerCertificate.names, joined: now)
-            domain.issuerCertificate = try own.issuerCertificate(
-                of: bundle.trustDomain, by: root, at: now, for: life, serial: serial)
+            domain.issuerCertificate = try own.makeIssuerCertificate(
+                trustDomain: bundle.trustDomain, signedBy: root, at: now, lifetime: life, serial: serial)
             return domain
         }
         domain.issuerCertificate = try IssuerKeyMaterial.makeIssuerCertificate(

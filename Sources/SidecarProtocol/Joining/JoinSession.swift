@@ -19,7 +19,7 @@ package struct JoinSession {
     private enum Phase {
         case awaitingFirstFlight
         case awaitingAnswer(HandshakeState)
-        case established(NoiseTransport)
+        case established(NoiseTransportKeys)
         case failed
     }
 
@@ -48,7 +48,7 @@ package struct JoinSession {
             topic: JoinSession.topic)
         var state = makeHandshakeState(preamble, isInitiator: true)
         do {
-            output = FirstFlight.encode(
+            output = InitialHandshakePacket.encode(
                 preamble, message: try state.writeMessage(payload: []), key: secret.tagKey)
         } catch { throw .handshake(error) }
         phase = .awaitingAnswer(state)
@@ -98,7 +98,7 @@ package struct JoinSession {
         case .awaitingFirstFlight:
             let beginning = Array(input.prefix(5))
             let flight = try beginning.withBytes { (raw) throws(SessionError) in
-                try FirstFlight.totalByteCount(startingWith: raw)
+                try InitialHandshakePacket.totalByteCount(startingWith: raw)
             }
             guard let flight else { return nil }
             count = flight
@@ -122,7 +122,7 @@ package struct JoinSession {
 
     private mutating func processFrame(_ unit: [UInt8]) throws(SessionError) -> [UInt8]? {
         switch phase {
-        case .awaitingFirstFlight: try respondToFirstHandshakeMessage(FirstFlight(parsing: unit))
+        case .awaitingFirstFlight: try respondToFirstHandshakeMessage(InitialHandshakePacket(parsing: unit))
         case .awaitingAnswer(var state):
             do { _ = try state.readMessage(unit) } catch { throw .handshake(error) }
             phase = .established(state.split())
@@ -140,7 +140,9 @@ package struct JoinSession {
 
     // MARK: The handshake
 
-    private mutating func respondToFirstHandshakeMessage(_ flight: FirstFlight) throws(SessionError) {
+    private mutating func respondToFirstHandshakeMessage(_ flight: InitialHandshakePacket)
+        throws(SessionError)
+    {
         let preamble = flight.preamble
         guard preamble.pattern == .invitation else { throw .malformedPreamble }
         guard preamble.domain == secret.opaqueDomainID else { throw .otherDomain }

@@ -25,7 +25,7 @@ package struct ManagerTakeoverCheck: Sendable {
 
     /// Returns the managers that haven't been unreachable for long enough, each with the remaining time. Revoked and unknown
     /// managers are skipped.
-    package func managersSeenTooRecently(in roster: ManagerRoster) -> [(
+    package func managersBlockingTakeover(in roster: ManagerRoster) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
         roster.managers.compactMap { manager in
@@ -44,7 +44,7 @@ package struct ManagerTakeoverCheck: Sendable {
             return false
         }
         return standby.hostKeyID == statement.hostKeyID && !revoked.contains(standby.hostKeyID)
-            && managersSeenTooRecently(in: roster).isEmpty
+            && managersBlockingTakeover(in: roster).isEmpty
     }
 }
 
@@ -61,7 +61,7 @@ extension ManagerTakeoverCheck {
 
 extension MonotonicTime.Duration {
     /// Returns the number of seconds in `text` if it is positive and shorter than this duration, and otherwise this duration.
-    package func shortened(toSeconds text: String?) -> MonotonicTime.Duration {
+    package func applyingShorterOverride(seconds text: String?) -> MonotonicTime.Duration {
         guard let seconds = text.flatMap({ UInt64($0) }), seconds > 0, seconds < milliseconds / 1000 else {
             return self
         }

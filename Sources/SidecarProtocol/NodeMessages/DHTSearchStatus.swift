@@ -54,7 +54,7 @@ extension DiscoveryKey {
     }
 
     /// Returns today's DHT key and that of the nearer adjacent day, because clocks may be wrong.
-    package func dhtRendezvousKeys(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
+    package func dhtKeysForTodayAndAdjacentDay(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
         let halves = now.seconds / (12 * 60 * 60)
         let day = halves / 2
         return (dhtRendezvousKey(forDay: day), dhtRendezvousKey(forDay: halves % 2 == 0 ? day - 1 : day + 1))

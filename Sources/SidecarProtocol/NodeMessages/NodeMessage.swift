@@ -33,7 +33,7 @@ package enum ClientMessage: Hashable, Sendable {
     /// Requests the list of known hosts, for `mesh hosts`.
     case hosts
     /// Forwards a callback request to a callee that can't be connected to directly.
-    case call(RoutedCallbackRequest)
+    case call(ForwardedCallbackRequest)
     /// From the runner: the zone named by this host's labels, or nil if they name none.
     case zone(Zone?)
     /// Registers a guest token's secret, for `mesh invite --guests`. The reply is `status` or `refused`.
@@ -212,7 +212,7 @@ extension ClientMessage {
             let life = min(try fields.unsigned(1, "life"), Limits.invitationLife.milliseconds)
             self = .invite(secret, for: .milliseconds(life))
         case 33: self = .hosts
-        case 34: self = .call(try RoutedCallbackRequest(fields))
+        case 34: self = .call(try ForwardedCallbackRequest(fields))
         case 35: self = .zone(Zone(try fields.text(0, "zone", maximum: Limits.zoneBytesMaximum)))
         case 36:
             self = try .inviteGuests(

@@ -6,12 +6,12 @@ import Primitives
 
 package enum ReachabilityMessage: Hashable, Sendable {
     /// A callback request that is being forwarded to its callee.
-    case request(RoutedCallbackRequest)
+    case request(ForwardedCallbackRequest)
     /// To the callee: a callback request, with the issuer key ID and the endpoints of the caller's host.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
     /// Between nodes: asks the receiver to act as a relay, accepting connections for these callees and reporting each connection.
     /// If `isAll` is true, the list replaces all earlier lists; otherwise it adds to them.
-    case relayMe([RelayedCallee], isAll: Bool)
+    case relayMe([RelayedCalleeIdentifiers], isAll: Bool)
     /// The reply to `relayMe`: whether the node is willing to relay.
     case relays(Bool)
     /// Between nodes: the sender, as the relay of this instance, has accepted a connection that is waiting for the instance.
@@ -24,7 +24,7 @@ package enum ReachabilityMessage: Hashable, Sendable {
 }
 
 /// A callback request as the forwarding nodes see it: the routing fields and the encrypted request.
-package struct RoutedCallbackRequest: Hashable, Sendable {
+package struct ForwardedCallbackRequest: Hashable, Sendable {
     package var number: CallbackID
     package var callee: InstanceID
     /// The key ID of the caller's issuer, by which the callee's node identifies the caller's host.
@@ -48,7 +48,7 @@ package struct RoutedCallbackRequest: Hashable, Sendable {
 
 /// Identifies a callee on another host to its relay. The relay uses these values to recognize, from the first handshake message,
 /// that a connection is meant for that callee.
-package struct RelayedCallee: Hashable, Sendable {
+package struct RelayedCalleeIdentifiers: Hashable, Sendable {
     package var topic: TopicID
     package var tagKey: [UInt8]
     package var instance: InstanceID
@@ -60,7 +60,7 @@ package struct RelayedCallee: Hashable, Sendable {
     }
 }
 
-extension RoutedCallbackRequest {
+extension ForwardedCallbackRequest {
     var items: [CBOR] {
         [
             .bytes(number.bytes), .bytes(callee.bytes), .bytes(issuerKeyID), .bytes(sealed), .unsigned(hops),
@@ -104,7 +104,7 @@ extension ReachabilityMessage {
 
     init(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) {
         switch kind {
-        case 38: self = .request(try RoutedCallbackRequest(fields))
+        case 38: self = .request(try ForwardedCallbackRequest(fields))
         case 39:
             self = .requested(
                 sealed: try fields.bytes(0, "sealed request", maximum: Limits.callRequestBytesMaximum),
@@ -112,7 +112,8 @@ extension ReachabilityMessage {
                 endpoints: try fields.endpoints(2))
         case 40:
             let callees = try fields.array(1, "callees", atMost: Limits.relayedCalleesInMessage)
-            self = try .relayMe(callees.map(RelayedCallee.init), isAll: fields.bool(0, "completeness"))
+            self = try .relayMe(
+                callees.map(RelayedCalleeIdentifiers.init), isAll: fields.bool(0, "completeness"))
         case 41: self = .relays(try fields.bool(0, "willingness"))
         case 42:
             self = .waits(
@@ -128,7 +129,7 @@ extension ReachabilityMessage {
     }
 }
 
-extension RelayedCallee {
+extension RelayedCalleeIdentifiers {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "callee")
         topic = try fields.bytes(0, as: TopicID.init)

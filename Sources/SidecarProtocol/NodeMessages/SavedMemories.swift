@@ -8,7 +8,7 @@
 import Identity
 import Primitives
 
-package struct SavedInstanceRecord: Hashable, Sendable {
+package struct ExitedInstanceRecord: Hashable, Sendable {
     package struct SavedTombstone: Hashable, Sendable {
         package var bytes: [UInt8]
         package var leaf: [UInt8]
@@ -20,7 +20,7 @@ package struct SavedInstanceRecord: Hashable, Sendable {
     package var until: WallTime
     package var tombstone: SavedTombstone?
 
-    package init(_ instance: InstanceID, _ memory: AnnouncementStore.InstanceRecord, at now: Now) {
+    package init(_ instance: InstanceID, _ memory: AnnouncementStore.InstanceIncarnationRecord, at now: Now) {
         self.instance = instance
         incarnation = memory.incarnation
         until = now.wall + (memory.until > now.monotonic ? memory.until - now.monotonic : .seconds(0))
@@ -28,7 +28,7 @@ package struct SavedInstanceRecord: Hashable, Sendable {
     }
 }
 
-extension SavedInstanceRecord {
+extension ExitedInstanceRecord {
     package func encoded() -> [UInt8] {
         let left = tombstone.map { [$0.bytes, $0.leaf, $0.issuer] } ?? []
         let body = CBOR.array(
@@ -42,16 +42,16 @@ extension SavedInstanceRecord {
 
     /// Returns the records that can be decoded, and whether they make up the whole file. A crash may have truncated the last record.
     package static func decodeList(_ bytes: [UInt8]) throws(CBORError) -> (
-        memories: [SavedInstanceRecord], isWhole: Bool
+        memories: [ExitedInstanceRecord], isWhole: Bool
     ) {
         guard (bytes.first ?? 0) < 0x80 else { return (try decodeLegacyFormat(bytes), true) }
-        var memories: [SavedInstanceRecord] = []
+        var memories: [ExitedInstanceRecord] = []
         var start = 0
         while start + 4 <= bytes.count {
             let count = bytes[start..<start + 4].reduce(0) { $0 << 8 | Int($1) }
             let end = start + 4 + count
             guard end <= bytes.count, let item = try? CBOR(canonical: Array(bytes[(start + 4)..<end])),
-                let memory = try? SavedInstanceRecord(item)
+                let memory = try? ExitedInstanceRecord(item)
             else { break }
             memories.append(memory)
             start = end
@@ -59,10 +59,10 @@ extension SavedInstanceRecord {
         return (memories, start == bytes.count)
     }
 
-    private static func decodeLegacyFormat(_ bytes: [UInt8]) throws(CBORError) -> [SavedInstanceRecord] {
+    private static func decodeLegacyFormat(_ bytes: [UInt8]) throws(CBORError) -> [ExitedInstanceRecord] {
         let (version, fields) = try CBORFields.decodeMessage(bytes, of: "version")
         try fields.require(version == 1)
-        return try fields.elements.map(SavedInstanceRecord.init)
+        return try fields.elements.map(ExitedInstanceRecord.init)
     }
 
     private init(_ item: CBOR) throws(CBORError) {

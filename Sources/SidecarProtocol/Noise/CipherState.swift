@@ -84,7 +84,7 @@ package struct CipherState {
 
     /// Returns a state for the same direction of traffic that uses the cipher `other`, with a separately derived key. `hash`
     /// binds the derived key to the handshake.
-    func switchingCipher(to other: NoiseCipher, hash: [UInt8]) -> CipherState {
+    func derivedState(forCipher other: NoiseCipher, handshakeHash hash: [UInt8]) -> CipherState {
         let label = Array("mesh/1 records \(other.rawValue)".utf8) + hash
         return CipherState(key: cipher?.derivedKey(label), cipher: other)
     }

@@ -106,18 +106,18 @@ package struct HandshakeState {
     /// Noise's Split: returns the transport keys. The handshake must be complete.
     ///
     /// - Parameter secret: the secret of an additional key agreement carried in the payloads, which is passed to MixKey first.
-    package consuming func split(mixing secret: SecretBytes? = nil) -> NoiseTransport {
+    package consuming func split(mixing secret: SecretBytes? = nil) -> NoiseTransportKeys {
         precondition(isComplete, "the handshake isn't complete")
         if let secret { symmetricState.mixKey(secret) }
         let (initiators, responders) = symmetricState.split()
-        return NoiseTransport(
+        return NoiseTransportKeys(
             send: isInitiator ? initiators : responders, receive: isInitiator ? responders : initiators,
             handshakeHash: symmetricState.handshakeHash)
     }
 }
 
 /// The result of a handshake: a key for each direction, and the hash that names the session.
-package struct NoiseTransport {
+package struct NoiseTransportKeys {
     package var send: CipherState
     package var receive: CipherState
     package let handshakeHash: [UInt8]
@@ -129,11 +129,12 @@ package struct NoiseTransport {
     }
 
     /// Returns a transport whose records use `cipher`, deriving new keys if it differs from the handshake's cipher.
-    package consuming func switchingCipher(to cipher: NoiseCipher) -> NoiseTransport {
+    package consuming func switchingCipher(to cipher: NoiseCipher) -> NoiseTransportKeys {
         guard cipher != send.kind else { return self }
-        return NoiseTransport(
-            send: send.switchingCipher(to: cipher, hash: handshakeHash),
-            receive: receive.switchingCipher(to: cipher, hash: handshakeHash), handshakeHash: handshakeHash)
+        return NoiseTransportKeys(
+            send: send.derivedState(forCipher: cipher, handshakeHash: handshakeHash),
+            receive: receive.derivedState(forCipher: cipher, handshakeHash: handshakeHash),
+            handshakeHash: handshakeHash)
     }
 }
 

@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 /// The time of a policy decision, by the wall clock and by a steady clock that ignores adjustments.
-package struct PolicyClockReadings: Hashable, Sendable {
+package struct WallAndSteadyTime: Hashable, Sendable {
     package var clock: WallTime
     package var steady: WallTime
 
@@ -33,13 +33,13 @@ package struct PolicyVerdict: Hashable, Sendable {
 package struct CompiledPolicy: Sendable {
     package let document: PolicyDocument
     package let head: PolicyEpochAndHash
-    private let allows: PolicyIndex
-    private let denies: PolicyIndex
+    private let allows: PolicyRuleIndex
+    private let denies: PolicyRuleIndex
     /// The indexes of the rules about pub/sub channels.
-    private let channelAllows: PolicyIndex
-    private let channelDenies: PolicyIndex
-    private let requestAllows: PolicyIndex
-    private let requestDenies: PolicyIndex
+    private let channelAllows: PolicyRuleIndex
+    private let channelDenies: PolicyRuleIndex
+    private let requestAllows: PolicyRuleIndex
+    private let requestDenies: PolicyRuleIndex
     private var revokedNames: [WorkloadName: Int] = [:]
     private var revokedInstances: [InstanceID: Int] = [:]
     private var revokedIssuers: [[UInt8]: Int] = [:]
@@ -52,12 +52,12 @@ package struct CompiledPolicy: Sendable {
     package init(_ document: PolicyDocument, head: PolicyEpochAndHash) {
         self.document = document
         self.head = head
-        allows = PolicyIndex(document.rules, action: .allow)
-        denies = PolicyIndex(document.rules, action: .deny)
-        channelAllows = PolicyIndex(document.channelRules, action: .allow)
-        channelDenies = PolicyIndex(document.channelRules, action: .deny)
-        requestAllows = PolicyIndex(document.requestRules, action: .allow)
-        requestDenies = PolicyIndex(document.requestRules, action: .deny)
+        allows = PolicyRuleIndex(document.rules, action: .allow)
+        denies = PolicyRuleIndex(document.rules, action: .deny)
+        channelAllows = PolicyRuleIndex(document.channelRules, action: .allow)
+        channelDenies = PolicyRuleIndex(document.channelRules, action: .deny)
+        requestAllows = PolicyRuleIndex(document.requestRules, action: .allow)
+        requestDenies = PolicyRuleIndex(document.requestRules, action: .deny)
         boundaries = PolicyTimeBoundaries(document)
         for (index, revocation) in document.revocations.enumerated().reversed() {
             switch revocation.subject {
@@ -71,19 +71,22 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns the policy's verdict on a flow, regardless of whether the policy is enforced or only audited.
-    package func verdict(_ question: PolicyQuery, at time: PolicyClockReadings) -> PolicyVerdict {
+    package func verdict(_ question: PolicyQuery, at time: WallAndSteadyTime) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = revocationOrLockDenial(of: subject, at: time) { return refusal }
         }
         if let rule = firstMatchingRuleLabel(of: denies, channelDenies, question, .deny, time) {
             return PolicyVerdict(isAllowed: false, rule: ruleLabel(rule), reason: .policy)
         }
-        if question.isInspected == false, let rule = firstRequestRuleLabel(.deny, question, time) {
+        if question.isInspected == false,
+            let rule = labelOfFirstMatchingHTTPRule(withAction: .deny, for: question, at: time)
+        {
             return PolicyVerdict(
                 isAllowed: false, rule: ruleLabel(rule + ", at a port that is not http"), reason: .policy)
         }
         if let rule = allowingRuleLabel(question, time)
-            ?? (question.isInspected == false ? nil : firstRequestRuleLabel(.allow, question, time))
+            ?? (question.isInspected == false
+                ? nil : labelOfFirstMatchingHTTPRule(withAction: .allow, for: question, at: time))
         {
             return PolicyVerdict(isAllowed: true, rule: ruleLabel(rule), reason: .finished)
         }
@@ -95,21 +98,23 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns the first rule that allows the whole flow, as opposed to only some of its requests.
-    private func allowingRuleLabel(_ question: PolicyQuery, _ time: PolicyClockReadings) -> String? {
+    private func allowingRuleLabel(_ question: PolicyQuery, _ time: WallAndSteadyTime) -> String? {
         var allowing: PolicyQuery = question
         allowing.beside.removeAll { !$0.mayAllow }
         return firstMatchingRuleLabel(of: allows, channelAllows, allowing, .allow, time)
     }
 
-    private func firstRequestRuleLabel(
-        _ action: PolicyRule.Action, _ question: PolicyQuery, _ time: PolicyClockReadings
+    private func labelOfFirstMatchingHTTPRule(
+        withAction action: PolicyRule.Action, for question: PolicyQuery, at time: WallAndSteadyTime
     )
         -> String?
     {
-        let index: PolicyIndex = action == .allow ? requestAllows : requestDenies
+        let index: PolicyRuleIndex = action == .allow ? requestAllows : requestDenies
         guard !index.isEmpty else { return nil }
-        return question.matchableQueries(for: action).compactMap {
-            index.firstMatchingRuleIndex($0, in: document.requestRules) { $0.applies(for: action, at: time) }
+        return question.selfAndAlternativeQueries(for: action).compactMap {
+            index.firstMatchingRuleIndex($0, in: document.requestRules) {
+                $0.isActive(forRuleAction: action, at: time)
+            }
         }
         .first.map { document.requestRules[$0].ruleLabel(index: $0) }
     }
@@ -117,16 +122,17 @@ package struct CompiledPolicy: Sendable {
     /// Returns the restrictions on the HTTP requests of an allowed flow, or nil if there are none.
     ///
     /// - Parameter needsRule: whether an enforced `unmatched: deny` restricts the flow even if no rule allows any of its requests.
-    package func requestRestriction(
-        _ question: PolicyQuery, at time: PolicyClockReadings, needsRule: Bool = true
+    package func httpRequestRestriction(
+        for question: PolicyQuery, at time: WallAndSteadyTime, needsRule: Bool = true
     )
         -> RequestRestriction?
     {
         var restriction = RequestRestriction(isEnforced: document.mode == .enforce)
         var allowed: [RequestRule] = []
         for (index, rule) in document.requestRules.enumerated()
-        where rule.window.applies(for: rule.action, at: time)
-            && question.matchableQueries(for: rule.action).contains(where: rule.matchesIgnoringTime)
+        where rule.window.isActive(forRuleAction: rule.action, at: time)
+            && question.selfAndAlternativeQueries(for: rule.action).contains(
+                where: rule.matchesIgnoringTimeWindow)
         {
             switch rule.action {
             case .allow: allowed += rule.requests ?? []
@@ -147,11 +153,11 @@ package struct CompiledPolicy: Sendable {
 
     /// Returns the label that flow records show for the first matching rule. Flow rules for port 6379 also apply to pub/sub channels.
     private func firstMatchingRuleLabel(
-        of rules: PolicyIndex, _ channelRules: PolicyIndex, _ question: PolicyQuery,
-        _ action: PolicyRule.Action, _ time: PolicyClockReadings
+        of rules: PolicyRuleIndex, _ channelRules: PolicyRuleIndex, _ question: PolicyQuery,
+        _ action: PolicyRule.Action, _ time: WallAndSteadyTime
     ) -> String? {
         func isOpen(_ window: PolicyRule.TimeWindow) -> Bool {
-            window.applies(for: action, at: time)
+            window.isActive(forRuleAction: action, at: time)
         }
         if let index = rules.firstMatchingRuleIndex(question, in: document.rules, whereWindow: isOpen) {
             return document.rules[index].ruleLabel(index: index)
@@ -165,10 +171,10 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns the denial for a subject that is revoked or locked, and so may have no flows at all. Returns nil otherwise.
-    package func revocationOrLockDenial(of subject: PolicySubject, at time: PolicyClockReadings)
+    package func revocationOrLockDenial(of subject: PolicySubject, at time: WallAndSteadyTime)
         -> PolicyVerdict?
     {
-        if let index = revocationIndex(of: subject) {
+        if let index = indexOfMatchingRevocation(for: subject) {
             let revocation = document.revocations[index]
             return PolicyVerdict(
                 isAllowed: false,
@@ -176,7 +182,7 @@ package struct CompiledPolicy: Sendable {
                     "revocations[\(index)] \(revocation.subject)\(reasonSuffix(revocation.reason))"),
                 reason: .revocation)
         }
-        if let index = activeLockIndex(of: subject.workload, at: time) {
+        if let index = indexOfUnexpiredLock(on: subject.workload, at: time) {
             let lock = document.locks[index]
             return PolicyVerdict(
                 isAllowed: false,
@@ -187,21 +193,23 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Whether this certificate, or its signer, is revoked.
-    package func isRevoked(_ subject: PolicySubject) -> Bool { revocationIndex(of: subject) != nil }
+    package func isRevoked(_ subject: PolicySubject) -> Bool {
+        indexOfMatchingRevocation(for: subject) != nil
+    }
 
     /// Returns whether the policy key or issuer key with this ID is revoked.
     package func isRevoked(keyID: [UInt8]) -> Bool { revokedIssuers[keyID] != nil }
 
-    private func revocationIndex(of subject: PolicySubject) -> Int? {
+    private func indexOfMatchingRevocation(for subject: PolicySubject) -> Int? {
         revokedNames[subject.workload] ?? subject.instance.flatMap { revokedInstances[$0] }
-            ?? issuerRevocationIndex(of: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
+            ?? indexOfIssuerOrTokenRevocation(for: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
     }
 
-    private func issuerRevocationIndex(of subject: PolicySubject) -> Int? {
+    private func indexOfIssuerOrTokenRevocation(for subject: PolicySubject) -> Int? {
         revokedIssuers[subject.issuerKeyID] ?? subject.guestTokenID.flatMap { revokedIssuers[$0] }
     }
 
-    private func activeLockIndex(of workload: WorkloadName, at time: PolicyClockReadings) -> Int? {
+    private func indexOfUnexpiredLock(on workload: WorkloadName, at time: WallAndSteadyTime) -> Int? {
         guard !locks.isEmpty else { return nil }
         for namespace in [IdentityPattern.NameComponent.exactly(workload.namespace), .any] {
             for name in [IdentityPattern.NameComponent.exactly(workload.name), .any] {
@@ -226,13 +234,13 @@ package struct CompiledPolicy: Sendable {
 extension PolicyQuery {
     /// Returns the queries to match a rule against: this query, and the alternative descriptions of the same flow in `beside`.
     /// For an allow rule, only the alternatives with `mayAllow` are included.
-    fileprivate func matchableQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
+    fileprivate func selfAndAlternativeQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }
 }
 
 extension PolicyRule.TimeWindow {
-    fileprivate func applies(for action: PolicyRule.Action, at time: PolicyClockReadings) -> Bool {
+    fileprivate func isActive(forRuleAction action: PolicyRule.Action, at time: WallAndSteadyTime) -> Bool {
         action == .allow
             ? contains(time.clock) && contains(time.steady) : contains(time.clock) || contains(time.steady)
     }

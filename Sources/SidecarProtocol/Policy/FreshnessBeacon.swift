@@ -55,7 +55,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
 }
 
 /// Tracks the freshness beacons that are valid under the current policy.
-package struct BeaconFreshness: Sendable {
+package struct PolicyFreshnessTracker: Sendable {
     /// The latest issue time seen for each key, so that a replayed beacon has no effect.
     private var newest: [[UInt8]: WallTime] = [:]
     /// The time until which the policy counts as fresh. Nil before the first beacon or grace period.
@@ -94,12 +94,12 @@ package struct BeaconFreshness: Sendable {
     }
 
     /// Starts a grace period of one lease, for when a policy that requires beacons replaces one that didn't.
-    package mutating func startGracePeriod(at now: MonotonicTime) {
+    package mutating func startGracePeriodForFirstBeacon(at now: MonotonicTime) {
         if until == nil { until = now + Limits.lease }
     }
 
     /// Discards the state of keys that the policy no longer lists, including a current beacon signed with such a key.
-    package mutating func removeStateOfKeys(notIn keys: [SigningPublicKey]) {
+    package mutating func discardBeacons(notSignedByAnyOf keys: [SigningPublicKey]) {
         let kept = Set(keys.map(\.keyID))
         newest = newest.filter { kept.contains($0.key) }
         if let beacon, let known = try? FreshnessBeacon(canonical: beacon), !kept.contains(known.keyID) {

@@ -87,7 +87,7 @@ extension PolicyDocument {
             guard let domain = TrustDomainID(try fields.bytes(PolicyFieldKey.trustDomain, "trust domain")),
                 let issuedAt = fields.has(PolicyFieldKey.issuedAt)
                     ? try fields.wallTime(PolicyFieldKey.issuedAt, "issue time") : nil,
-                let mode = Mode(rawValue: try fields.unsigned(PolicyFieldKey.mode, "mode")),
+                let mode = EnforcementMode(rawValue: try fields.unsigned(PolicyFieldKey.mode, "mode")),
                 let unmatched = UnmatchedFlowAction(
                     rawValue: try fields.unsigned(PolicyFieldKey.unmatched, "unmatched"))
             else { throw .unexpected(field: "trust domain, issue time, mode or unmatched") }
@@ -116,7 +116,7 @@ extension PolicyDocument {
         settles = try fields.optionalArray(PolicyFieldKey.settles, "settled heads").map(
             PolicyEpochAndHash.init(frame:))
         splits = try fields.optionalArray(PolicyFieldKey.splits, "splits").map(TrafficSplit.init)
-        if let item = fields[PolicyFieldKey.ledger] { ledger = try PolicyMergeLedger(item) }
+        if let item = fields[PolicyFieldKey.ledger] { ledger = try ConcurrentPolicyMergeLedger(item) }
     }
 
     /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.

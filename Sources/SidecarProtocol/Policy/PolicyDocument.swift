@@ -19,7 +19,7 @@ import Identity
 import Primitives
 
 package struct PolicyDocument: Hashable, Sendable {
-    package enum Mode: UInt64, Hashable, Sendable, CaseIterable {
+    package enum EnforcementMode: UInt64, Hashable, Sendable, CaseIterable {
         /// The policy is evaluated and its denials are recorded, but no flow is blocked.
         case audit = 0
         case enforce = 1
@@ -49,7 +49,7 @@ package struct PolicyDocument: Hashable, Sendable {
     /// The policy's version number, starting at 1. A higher epoch replaces a lower one.
     package var epoch: UInt64
     package var issuedAt: WallTime
-    package var mode: Mode
+    package var mode: EnforcementMode
     package var unmatched: UnmatchedFlowAction
     package var rules: [PolicyRule] = []
     /// The rules about individual pub/sub channels. Added in a later schema.
@@ -67,7 +67,7 @@ package struct PolicyDocument: Hashable, Sendable {
     /// Whether hosts also search for each other on the internet. Added in a later schema.
     package var discovery = HostDiscoveryMode.configs
     /// The history with which concurrently signed policies are merged. Added in a later schema.
-    package var ledger: PolicyMergeLedger?
+    package var ledger: ConcurrentPolicyMergeLedger?
     package internal(set) var version = WireFormatVersion()
     /// The fields of a later format version, preserved unchanged.
     package internal(set) var unknown: [CBOR.Pair] = []
@@ -85,7 +85,7 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     package init(
-        trustDomain: TrustDomainID, epoch: UInt64, issuedAt: WallTime, mode: Mode,
+        trustDomain: TrustDomainID, epoch: UInt64, issuedAt: WallTime, mode: EnforcementMode,
         unmatched: UnmatchedFlowAction
     ) {
         self.trustDomain = trustDomain

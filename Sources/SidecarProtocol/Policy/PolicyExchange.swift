@@ -31,7 +31,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         case refused(PolicyError, from: Peer?)
     }
 
-    private struct Transfer {
+    private struct PolicyDownload {
         var peer: Peer
         var head: PolicyEpochAndHash
         var bytes: [UInt8] = []
@@ -44,9 +44,9 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     }
 
     package private(set) var store: PolicyStore
-    package private(set) var freshness = BeaconFreshness()
+    package private(set) var freshness = PolicyFreshnessTracker()
     private let readsAside: Bool
-    private var transfer: Transfer?
+    private var transfer: PolicyDownload?
     /// The needed policy heads and the peers that have them, in the order in which they were reported.
     private var offers: [(peer: Peer, head: PolicyEpochAndHash)] = []
     private var refused: [PolicyEpochAndHash] = []
@@ -92,7 +92,7 @@ extension PolicyExchange {
         case .request(let head, let offset):
             policyPartMessages(for: head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
         case .part(let part): receive(part, from: peer, bundle: bundle, at: now)
-        case .beacon(let bytes): receive(beacon: bytes, from: peer, at: now)
+        case .beacon(let bytes): handleFreshnessBeacon(bytes, from: peer, at: now)
         case .unknown: []
         }
     }
@@ -112,7 +112,7 @@ extension PolicyExchange {
             self.transfer = nil
         }
         guard store.needsPolicy(head), !refused.contains(head) else {
-            recordSkippedOffer(head, of: peer)
+            rememberSkippedPolicyOffer(head, of: peer)
             return fetchNextOfferedPolicy(at: now)
         }
         if !offers.contains(where: { $0.peer == peer && $0.head == head }) { offers.append((peer, head)) }
@@ -128,13 +128,13 @@ extension PolicyExchange {
         } catch { return [.refused(error, from: peer)] }
     }
 
-    package mutating func restoreReplacedPolicy(_ bytes: [UInt8], bundle: TrustBundle) {
+    package mutating func decodeAndRestoreReplacedPolicy(_ bytes: [UInt8], bundle: TrustBundle) {
         if let policy = try? SignedPolicy(canonical: bytes) {
             store.restoreReplacedPolicy(policy, bundle: bundle)
         }
     }
 
-    package mutating func receive(beacon bytes: [UInt8], from peer: Peer?, at now: Now) -> [Event] {
+    package mutating func handleFreshnessBeacon(_ bytes: [UInt8], from peer: Peer?, at now: Now) -> [Event] {
         if transfer != nil, bytes.count <= Limits.beaconBytesMaximum { earlyBeacon = (bytes, peer) }
         guard let document = store.highestValidPolicy?.document, !document.freshnessKeys.isEmpty else {
             return []
@@ -147,16 +147,16 @@ extension PolicyExchange {
 
     /// Verifies a beacon that arrived during a transfer. Call this after a policy has arrived, because beacons aren't resent and
     /// the next one takes seconds.
-    package mutating func verifyDeferredBeacon(at now: Now) -> [Event] {
+    package mutating func verifyBeaconReceivedDuringDownload(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil
-        return receive(beacon: beacon.bytes, from: beacon.peer, at: now)
+        return handleFreshnessBeacon(beacon.bytes, from: beacon.peer, at: now)
     }
 
     /// Starts a grace period as long as one lease. The period applies if the current policy is the first to require beacons
     /// (signed policy heartbeats).
     package mutating func startFreshnessGracePeriod(at now: MonotonicTime) {
-        freshness.startGracePeriod(at: now)
+        freshness.startGracePeriodForFirstBeacon(at: now)
     }
 
     /// Discards the offers of a disconnected peer. If a policy was being fetched from it, tries the next peer.
@@ -174,7 +174,7 @@ extension PolicyExchange {
         at now: MonotonicTime
     ) -> [Event] {
         guard let transfer, transfer.isBeingRead, transfer.head == head else { return [] }
-        return finishTransfer(transfer, with: result, at: now, bundle: bundle)
+        return adoptOrRejectDownloadedPolicy(transfer, with: result, at: now, bundle: bundle)
     }
 
     /// Clears the list of rejected policies. Call this when the trusted roots may have changed, which can make such a policy valid.
@@ -192,7 +192,7 @@ extension PolicyExchange {
 // MARK: - Fetching
 
 extension PolicyExchange {
-    private mutating func recordSkippedOffer(_ head: PolicyEpochAndHash, of peer: Peer) {
+    private mutating func rememberSkippedPolicyOffer(_ head: PolicyEpochAndHash, of peer: Peer) {
         guard head.epoch > 0, !store.heads.contains(head) else { return }
         let others = passedOffers.filter { $0.head != head }
         passedOffers = (others + [(peer, head)]).suffix(Limits.policySettlesMaximum)
@@ -204,14 +204,14 @@ extension PolicyExchange {
         guard let newest = offers.map(\.head.epoch).max(),
             let next = offers.first(where: { $0.head.epoch == newest })
         else { return [] }
-        transfer = Transfer(
+        transfer = PolicyDownload(
             peer: next.peer, head: next.head, answerDue: now + Limits.policyRequestDuration,
             end: now + Limits.policyTransferDuration)
         return [.send(next.peer, .request(next.head, offset: 0))]
     }
 
     private mutating func receive(
-        _ part: PolicyPart, from peer: Peer, bundle: TrustBundle, at now: Now
+        _ part: PolicyChunk, from peer: Peer, bundle: TrustBundle, at now: Now
     ) -> [Event] {
         guard let running = transfer, !running.isBeingRead, running.peer == peer, running.head == part.head,
             Int(part.offset) == running.bytes.count, running.total == nil || running.total == part.total
@@ -220,14 +220,14 @@ extension PolicyExchange {
         transfer?.bytes += part.bytes
         transfer?.partsLeft -= 1
         let count = running.bytes.count + part.bytes.count
-        guard count < Int(part.total) else { return finishDownload(at: now.monotonic, bundle: bundle) }
+        guard count < Int(part.total) else { return parseDownloadedPolicy(at: now.monotonic, bundle: bundle) }
         guard running.partsLeft == 1 else { return [] }
         transfer?.partsLeft = Limits.policyPartsOfRequest
         transfer?.answerDue = now.monotonic + Limits.policyRequestDuration
         return [.send(peer, .request(part.head, offset: UInt32(count)))]
     }
 
-    private mutating func finishDownload(at now: MonotonicTime, bundle: TrustBundle) -> [Event] {
+    private mutating func parseDownloadedPolicy(at now: MonotonicTime, bundle: TrustBundle) -> [Event] {
         guard let done = transfer else { return [] }
         guard !readsAside || done.bytes.count <= Limits.policyReadAtOnceBytesMaximum else {
             transfer?.isBeingRead = true
@@ -235,11 +235,11 @@ extension PolicyExchange {
             return [.toBeRead(done.bytes, as: done.head)]
         }
         let result = Result { () throws(PolicyError) in try SignedPolicy(canonical: done.bytes) }
-        return finishTransfer(done, with: result, at: now, bundle: bundle)
+        return adoptOrRejectDownloadedPolicy(done, with: result, at: now, bundle: bundle)
     }
 
-    private mutating func finishTransfer(
-        _ done: Transfer, with result: Result<SignedPolicy, PolicyError>, at now: MonotonicTime,
+    private mutating func adoptOrRejectDownloadedPolicy(
+        _ done: PolicyDownload, with result: Result<SignedPolicy, PolicyError>, at now: MonotonicTime,
         bundle: TrustBundle
     ) -> [Event] {
         transfer = nil
@@ -275,7 +275,7 @@ extension PolicyExchange {
             case .conflict: return [.conflict(policy)]
             case .adopted:
                 refused = []
-                freshness.removeStateOfKeys(notIn: policy.document.freshnessKeys)
+                freshness.discardBeacons(notSignedByAnyOf: policy.document.freshnessKeys)
                 return [.adopted(policy)]
             }
         } catch {
@@ -309,7 +309,7 @@ extension PolicyExchange {
             let end = min(start + partBytes, bytes.count)
             parts.append(
                 .part(
-                    PolicyPart(
+                    PolicyChunk(
                         head: head, offset: UInt32(start), total: UInt32(bytes.count),
                         bytes: Array(bytes[start..<end]))))
             start = end

@@ -12,7 +12,7 @@ package enum PolicyMessage: Hashable, Sendable {
     case head(PolicyEpochAndHash)
     /// Requests the policy with this head, starting at the byte `offset`.
     case request(PolicyEpochAndHash, offset: UInt32)
-    case part(PolicyPart)
+    case part(PolicyChunk)
     /// A signed, encoded `FreshnessBeacon`.
     case beacon([UInt8])
     /// A message of a later version; to be skipped.
@@ -20,7 +20,7 @@ package enum PolicyMessage: Hashable, Sendable {
 }
 
 /// A chunk of a signed policy that is being transferred.
-package struct PolicyPart: Hashable, Sendable {
+package struct PolicyChunk: Hashable, Sendable {
     package var head: PolicyEpochAndHash
     package var offset: UInt32
     /// The size of the whole policy: at most `Limits.policyBytesMaximum`.
@@ -57,14 +57,14 @@ extension PolicyMessage {
         case 2:
             let offset = try fields.unsigned(1, "request", below: UInt64(Limits.policyBytesMaximum))
             self = .request(try PolicyEpochAndHash(frame: fields.item(0)), offset: UInt32(offset))
-        case 3: self = .part(try PolicyPart(fields))
+        case 3: self = .part(try PolicyChunk(fields))
         case 4: self = .beacon(try fields.bytes(0, "beacon", maximum: Limits.beaconBytesMaximum))
         default: self = .unknown(kind: kind)
         }
     }
 }
 
-extension PolicyPart {
+extension PolicyChunk {
     fileprivate init(_ fields: CBORFields) throws(CBORError) {
         offset = try fields.integer(1, "part")
         total = UInt32(try fields.unsigned(2, "part", in: 1...UInt64(Limits.policyBytesMaximum)))

@@ -51,7 +51,7 @@ extension PolicyDocument {
         var problems: [PolicyProblem] = []
         for rules in [rules, channelRules, requestRules] {
             for (index, rule) in rules.enumerated() {
-                for kind in rule.problems(issuedAt: issuedAt) {
+                for kind in rule.validationProblems(policyIssuedAt: issuedAt) {
                     problems.append(PolicyProblem(kind, in: rule.ruleLabel(index: index)))
                 }
             }
@@ -80,7 +80,7 @@ extension PolicyDocument {
     }
 
     private static func shadowedAllowRules(in rules: [PolicyRule]) -> [PolicyProblem] {
-        let denies = PolicyIndex(rules, action: .deny)
+        let denies = PolicyRuleIndex(rules, action: .deny)
         guard !denies.isEmpty else { return [] }
         var problems: [PolicyProblem] = []
         for (index, rule) in rules.enumerated() where rule.action == .allow {
@@ -99,7 +99,7 @@ extension PolicyRule {
         "\(kind == .flows ? "" : kind.rawValue + " ")\(action.name)[\(index)] \"\(name)\""
     }
 
-    fileprivate func problems(issuedAt: WallTime) -> [PolicyProblem.Kind] {
+    fileprivate func validationProblems(policyIssuedAt issuedAt: WallTime) -> [PolicyProblem.Kind] {
         var problems: [PolicyProblem.Kind] = []
         if let field = firstInvalidField { problems.append(.impossible(field)) }
         for (list, isEmpty) in [

@@ -128,7 +128,7 @@ package struct PolicyQuery: Hashable, Sendable {
     package var to: PolicySubject
     package var port: ServicePort
     /// The pub/sub channel to authorize, or nil if the query is about a network flow.
-    package var channel: Channel?
+    package var channel: ChannelSelector?
     /// Other queries that describe the same flow. The flow is denied if a rule denies any of these queries. To allow the flow, a
     /// rule needs to allow only one of them.
     package var beside: [PolicyQuery] = []
@@ -139,13 +139,13 @@ package struct PolicyQuery: Hashable, Sendable {
     /// check to the callee.
     package var isInspected: Bool?
 
-    package enum Channel: Hashable, Sendable {
+    package enum ChannelSelector: Hashable, Sendable {
         /// Asks whether any channel is allowed.
         case any
         case named([UInt8])
     }
 
-    package init(from: PolicySubject, to: PolicySubject, port: ServicePort, channel: Channel? = nil) {
+    package init(from: PolicySubject, to: PolicySubject, port: ServicePort, channel: ChannelSelector? = nil) {
         self.from = from
         self.to = to
         self.port = port
@@ -157,25 +157,26 @@ package struct PolicyQuery: Hashable, Sendable {
 
 extension PolicyRule {
     /// Returns whether the rule matches the flow, ignoring its time window.
-    package func matchesIgnoringTime(_ question: PolicyQuery) -> Bool {
+    package func matchesIgnoringTimeWindow(_ question: PolicyQuery) -> Bool {
         from.patterns.contains { $0.matches(question.from.workload) }
             && to.patterns.contains { $0.matches(question.to.workload) }
-            && matchesIgnoringNames(question)
+            && matchesIgnoringNamesAndTime(question)
     }
 
     /// Returns whether the rule's conditions other than workload names and time match the flow.
-    func matchesIgnoringNames(_ question: PolicyQuery) -> Bool {
+    func matchesIgnoringNamesAndTime(_ question: PolicyQuery) -> Bool {
         if let ports, !ports.contains(question.port.port) { return false }
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
         if let channels, !matchesChannel(question.channel, patterns: channels) { return false }
         if requests != nil, question.channel != nil || question.to.workload.isSystemWorkload { return false }
-        return from.conditionsHold(for: question.from) && to.conditionsHold(for: question.to)
+        return from.matchesLabelsVersionAndExecutable(of: question.from)
+            && to.matchesLabelsVersionAndExecutable(of: question.to)
     }
 }
 
 extension PolicyRule {
-    private func matchesChannel(_ channel: PolicyQuery.Channel?, patterns: [String]) -> Bool {
+    private func matchesChannel(_ channel: PolicyQuery.ChannelSelector?, patterns: [String]) -> Bool {
         switch channel {
         case nil: false
         // The query asks whether at least one channel is allowed. So an allow rule matches whatever its patterns are, but a deny
@@ -188,7 +189,7 @@ extension PolicyRule {
 
 extension PolicyRule.WorkloadMatcher {
     /// Returns whether the subject meets the label, version and executable conditions. Name patterns aren't checked.
-    fileprivate func conditionsHold(for subject: PolicySubject) -> Bool {
+    fileprivate func matchesLabelsVersionAndExecutable(of subject: PolicySubject) -> Bool {
         for (name, value) in labels where subject.labels[name] != value { return false }
         if let versions {
             let version = VersionPrefix(stated: subject.version)

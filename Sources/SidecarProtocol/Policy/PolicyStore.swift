@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A policy of a higher epoch replaces those whose locks, revocations and rules it incorporates (`PolicyMergeLedger`). A
+//   A policy of a higher epoch replaces those whose locks, revocations and rules it incorporates (`ConcurrentPolicyMergeLedger`). A
 //   policy that was signed without knowledge of them is held alongside them. The strictest verdict of all then
 //   applies, until the next signed policy merges them.
 //
@@ -89,7 +89,7 @@ package struct PolicyStore: Sendable {
         let isJoined = policy.document.hasLedger || policies.contains(where: \.document.hasLedger)
         guard isJoined || epoch >= head.epoch else { throw .olderEpoch(epoch, held: head.epoch) }
         for held in policies.validPolicies {
-            if let keyID = held.revokedSigningKeyID(of: policy) { throw .revokedKey(keyID: keyID) }
+            if let keyID = held.keyIDRevokingSigner(of: policy) { throw .revokedKey(keyID: keyID) }
         }
         guard isJoined else { return try acceptLegacyPolicy(policy) }
         guard !isSuperseded(policy) else {
@@ -97,9 +97,9 @@ package struct PolicyStore: Sendable {
             outdated.append(policy.head)
             return .known
         }
-        let endsOthers = policies.validPolicies.contains { policy.revokedSigningKeyID(of: $0) != nil }
+        let endsOthers = policies.validPolicies.contains { policy.keyIDRevokingSigner(of: $0) != nil }
         try insert(policy)
-        if endsOthers { reinstateReplacedPolicies() }
+        if endsOthers { reinstatePoliciesAfterRevocation() }
         return head == policy.head ? .adopted : .conflict
     }
 
@@ -122,7 +122,7 @@ package struct PolicyStore: Sendable {
         }
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
-        for held in leaving where policy.revokedSigningKeyID(of: held) == nil { retainReplacedPolicy(held) }
+        for held in leaving where policy.keyIDRevokingSigner(of: held) == nil { retainReplacedPolicy(held) }
         // Discard all replaced policies if the new one has no merge ledger. Releases without ledgers remove locks and revocations
         // without a trace.
         replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(as: policy) }
@@ -134,11 +134,11 @@ package struct PolicyStore: Sendable {
         replaced = (others + [policy]).suffix(Limits.policySettlesMaximum)
     }
 
-    private mutating func reinstateReplacedPolicies() {
+    private mutating func reinstatePoliciesAfterRevocation() {
         outdated = []
         endings = endings + 1
         for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isSuperseded(policy) {
-            guard policies.validPolicies.allSatisfy({ $0.revokedSigningKeyID(of: policy) == nil }) else {
+            guard policies.validPolicies.allSatisfy({ $0.keyIDRevokingSigner(of: policy) == nil }) else {
                 continue
             }
             try? insert(policy)
@@ -172,8 +172,8 @@ package struct PolicyStore: Sendable {
 extension SignedPolicy {
     /// Returns whether this policy, of a higher epoch, can replace `earlier` without losing anything.
     fileprivate func includesAllChanges(of earlier: SignedPolicy) -> Bool {
-        if revokedSigningKeyID(of: earlier) != nil { return true }
-        if document.hasLedger { return document.includesAllChanges(of: earlier) }
+        if keyIDRevokingSigner(of: earlier) != nil { return true }
+        if document.hasLedger { return document.canReplaceWithoutLosingChanges(of: earlier) }
         return document.settles.contains(earlier.head) || hasSameSigningKey(as: earlier)
     }
 
@@ -182,7 +182,7 @@ extension SignedPolicy {
     }
 
     /// If this policy revokes the key that signed `other`, returns the key ID named in that revocation. Otherwise returns nil.
-    fileprivate func revokedSigningKeyID(of other: SignedPolicy) -> [UInt8]? {
+    fileprivate func keyIDRevokingSigner(of other: SignedPolicy) -> [UInt8]? {
         let ids = other.certificate.revocableKeyIDs
         return ids.first { keyID in document.revocations.contains { $0.subject == .issuer(keyID: keyID) } }
     }
@@ -201,7 +201,7 @@ extension [SignedPolicy] {
 
     private func isSignerRevoked(of policy: SignedPolicy, ignoring asked: [PolicyEpochAndHash]) -> Bool {
         contains { other in
-            !asked.contains(other.head) && other.revokedSigningKeyID(of: policy) != nil
+            !asked.contains(other.head) && other.keyIDRevokingSigner(of: policy) != nil
                 && !isSignerRevoked(of: other, ignoring: asked + [other.head])
         }
     }

@@ -32,7 +32,7 @@ package struct TrafficSplit: Hashable, Sendable {
 }
 
 /// A traffic split, prepared for choosing versions.
-package struct VersionShares: Sendable {
+package struct ParsedTrafficSplit: Sendable {
     package let split: TrafficSplit
     package var since: WallTime { split.since }
     package let versions: [VersionPrefix]

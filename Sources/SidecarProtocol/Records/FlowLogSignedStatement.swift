@@ -111,7 +111,7 @@ package struct FlowLogSigner: Sendable {
     /// - Parameter chain: the chain hash of the preceding line.
     /// - Returns: the statement and its signature, or nil if there is no certificate yet.
     package mutating func signWrittenLines(
-        _ mark: FlowLogSignedStatement.SigningReason, chainHash chain: [UInt8], at now: Now
+        reason mark: FlowLogSignedStatement.SigningReason, chainHash chain: [UInt8], at now: Now
     ) -> (statement: FlowLogSignedStatement, signature: [UInt8])? {
         guard let key else { return nil }
         hasBegun = true

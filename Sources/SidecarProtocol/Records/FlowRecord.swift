@@ -25,7 +25,7 @@ package struct FlowRecord: Hashable, Sendable {
         }
     }
 
-    package struct Party: Hashable, Sendable {
+    package struct CallerOrCallee: Hashable, Sendable {
         package var identity: String
         package var version: String
         package var endpoint: Endpoint?
@@ -41,8 +41,8 @@ package struct FlowRecord: Hashable, Sendable {
     package var flow: FlowID?
     package var direction: FlowDirection
     package var port: ServicePort
-    package var source: Party
-    package var destination: Party
+    package var source: CallerOrCallee
+    package var destination: CallerOrCallee
     package var isAllowed: Bool
     /// The deciding rule, such as `accepts[0] default/client`.
     package var rule: String
@@ -57,7 +57,8 @@ package struct FlowRecord: Hashable, Sendable {
 
     package init(
         time: WallTime, event: Event, flow: FlowID?, direction: FlowDirection, port: ServicePort,
-        source: Party, destination: Party, isAllowed: Bool, rule: String, head: PolicyEpochAndHash,
+        source: CallerOrCallee, destination: CallerOrCallee, isAllowed: Bool, rule: String,
+        head: PolicyEpochAndHash,
         decisionEpoch: UInt64, bytesSent: UInt64, bytesReceived: UInt64, durationMilliseconds: UInt64,
         reason: CloseReason?, attempt: Attempt? = nil
     ) {

@@ -49,13 +49,13 @@ package struct FlowRecordWriteQueue: Sendable {
     package var count: Int { waiting.count + takenCount }
 
     /// Queues a record. Returns false if the queue is full and the record was dropped.
-    package mutating func append(_ record: FlowRecord) -> Bool {
+    package mutating func enqueueIfNotFull(_ record: FlowRecord) -> Bool {
         guard count < room else {
             countLostRecords(1, from: record.time, until: record.time)
             return false
         }
         waiting.append(record)
-        updateBackpressureFlag()
+        recomputeBackpressureState()
         return true
     }
 
@@ -78,7 +78,7 @@ package struct FlowRecordWriteQueue: Sendable {
         takenCount = max(0, takenCount - written)
         isDiskRefusing = isRefused
         if let unwritten { mergeGap(unwritten) }
-        updateBackpressureFlag()
+        recomputeBackpressureState()
     }
 
     /// Counts `records` as lost. The writer took these records from the queue, and won't retry writing them.
@@ -87,12 +87,12 @@ package struct FlowRecordWriteQueue: Sendable {
         takenCount = max(0, takenCount - records.count)
         isDiskRefusing = true
         countLostRecords(UInt64(records.count), from: first.time, until: last.time)
-        updateBackpressureFlag()
+        recomputeBackpressureState()
     }
 
     private mutating func countLostRecords(_ count: UInt64, from: WallTime, until: WallTime) {
         mergeGap(FlowRecordGap(cause: isDiskRefusing ? .disk : .queue, lost: count, from: from, until: until))
-        updateBackpressureFlag()
+        recomputeBackpressureState()
     }
 
     private mutating func mergeGap(_ other: FlowRecordGap) {
@@ -107,7 +107,7 @@ package struct FlowRecordWriteQueue: Sendable {
         gap = whole
     }
 
-    private mutating func updateBackpressureFlag() {
+    private mutating func recomputeBackpressureState() {
         isPressed = isDiskRefusing || count >= (isPressed ? room / 2 : room - room / 4)
     }
 }

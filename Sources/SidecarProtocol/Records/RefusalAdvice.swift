@@ -8,7 +8,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     package let description: String
 
     /// A refused attempt as described by its flow record: the source, the destination and the rule.
-    package struct Refusal {
+    package struct RefusedAttempt {
         package var rule: String
         package var direction: FlowDirection
         package var source: WorkloadName?
@@ -40,7 +40,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Creates the advice for a refusal, or returns nil if there is no known fix.
-    package init?(_ refusal: Refusal) {
+    package init?(_ refusal: RefusedAttempt) {
         guard let source = refusal.source else { return nil }
         if let text = RefusalAdvice.ofMulticast[refusal.rule] {
             description = text
@@ -60,7 +60,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
             let target = RefusalAdvice.relativeName(destination, from: source) + (port == 0 ? "" : ":\(port)")
             description = "add --call \(target), or calls: [\(target)] to its file"
         case "no rule in accepts":
-            description = RefusalAdvice.adviceToAddSettings([("accept", caller)], to: destination)
+            description = RefusalAdvice.adviceToAddCalleeSettings([("accept", caller)], to: destination)
         case "not in serves", RefusalAdvice.notServed:
             description = RefusalAdvice.unservedPortAdvice(refusal, for: source, at: destination)
         case "workload has no name": description = "give the callee a name: --name NAME"
@@ -72,7 +72,9 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         case RefusalAdvice.notReached: description = "see mesh ping \(destination.name) for the cause"
         case RefusalAdvice.down: description = "see the output of \(destination.name): nothing listens there"
         default:
-            guard let advice = RefusalAdvice.policyAdvice(rule, from: source, to: destination, port: port)
+            guard
+                let advice = RefusalAdvice.adviceForPolicyDenial(
+                    byRule: rule, from: source, to: destination, port: port)
             else {
                 return nil
             }
@@ -81,7 +83,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     }
 
     fileprivate init?(
-        _ refusal: RequestRefusal, of request: String, from peer: WorkloadName, to callee: WorkloadName
+        _ refusal: RequestRefusalReason, of request: String, from peer: WorkloadName, to callee: WorkloadName
     ) {
         let way = ConnectionEntryPoint(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
         let caller: String = RefusalAdvice.relativeName(way.isOutside ? .outsideClients : peer, from: callee)
@@ -104,7 +106,9 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     /// Returns advice to add settings to `callee`, both as flags and as config keys.
     ///
     /// - Parameter lines: each flag's name, without its dashes, and its value.
-    private static func adviceToAddSettings(_ lines: [(flag: String, value: String)], to callee: WorkloadName)
+    private static func adviceToAddCalleeSettings(
+        _ lines: [(flag: String, value: String)], to callee: WorkloadName
+    )
         -> String
     {
         let flags = lines.map { "--\($0.flag) \($0.value)" }.joined(separator: " ")
@@ -115,7 +119,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     /// Returns advice for a port that the callee doesn't serve. A callee without `serves` serves all ports on which it listens,
     /// so adding an entry would close its other ports.
     private static func unservedPortAdvice(
-        _ refusal: Refusal, for source: WorkloadName, at name: WorkloadName
+        _ refusal: RefusedAttempt, for source: WorkloadName, at name: WorkloadName
     ) -> String {
         let port = ServicePort(refusal.port, refusal.flowProtocol)
         // Suggest `any` for a high UDP port, because the kernel chooses a different one each time.
@@ -125,7 +129,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         let serve = ("serve", needsAny ? "any" : refusal.portSpecifier)
         let accept = ("accept", relativeName(source, from: name))
         guard let callee = refusal.callee else {
-            return adviceToAddSettings([serve], to: name)
+            return adviceToAddCalleeSettings([serve], to: name)
                 + (port.protocol == .udp
                     ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
@@ -136,7 +140,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
             callee.serves.contains(.any) || callee.isInServedPortRange(port)
             || callee.serves.isEmpty && port.protocol == .tcp
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
-        guard lines.isEmpty else { return adviceToAddSettings(lines, to: name) }
+        guard lines.isEmpty else { return adviceToAddCalleeSettings(lines, to: name) }
         guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
         // Mention the other ports, because once `serves` has an entry, the callee no longer automatically serves the ports on
         // which it listens.
@@ -148,7 +152,9 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     /// Returns advice for a denial by the policy, or nil if there is none.
     ///
     /// - Parameter rule: the rule's text, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1] "a name"`.
-    private static func policyAdvice(_ rule: String, from: WorkloadName, to: WorkloadName, port: UInt16)
+    private static func adviceForPolicyDenial(
+        byRule rule: String, from: WorkloadName, to: WorkloadName, port: UInt16
+    )
         -> String?
     {
         let words = rule.split(separator: " ")
@@ -169,7 +175,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
             + "and run mesh policy apply"
     }
 
-    private static func egressAdvice(_ refusal: Refusal) -> String {
+    private static func egressAdvice(_ refusal: RefusedAttempt) -> String {
         let line = refusal.port == 0 ? "\(refusal.address):443" : refusal.address
         do throws(ConfigurationError) {
             if let futility = try WorkloadConfiguration.Egress(parsing: line).reasonNeverMatches {
@@ -222,19 +228,19 @@ extension FlowRecord {
     /// Advice on how to allow this refused attempt. Nil if the attempt was allowed, or if there is no known fix.
     package var remedy: RefusalAdvice? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
-        func workloadName(_ end: Party) -> WorkloadName? {
+        func workloadName(_ end: CallerOrCallee) -> WorkloadName? {
             (try? SPIFFEIdentity(parsing: end.identity))?.workload
         }
         if let request = attempt?.request,
             let callee = workloadName(destination)
         {
             return RefusalAdvice(
-                RequestRefusal(rule: rule), of: request, from: workloadName(source) ?? .outsideClients,
+                RequestRefusalReason(rule: rule), of: request, from: workloadName(source) ?? .outsideClients,
                 to: callee
             )
         }
         return RefusalAdvice(
-            RefusalAdvice.Refusal(
+            RefusalAdvice.RefusedAttempt(
                 rule: rule, direction: direction, source: workloadName(source),
                 destination: workloadName(destination),
                 address: destination.endpoint?.description ?? attempt?.name ?? "", port: port.port,

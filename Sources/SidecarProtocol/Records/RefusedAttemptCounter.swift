@@ -3,7 +3,7 @@
 import Primitives
 
 package struct RefusedAttemptCounter: Sendable {
-    package struct Entry: Sendable {
+    package struct RefusalTally: Sendable {
         /// The record of the first occurrence, with the count so far.
         package fileprivate(set) var record: FlowRecord
         package fileprivate(set) var last: WallTime
@@ -11,18 +11,18 @@ package struct RefusedAttemptCounter: Sendable {
         package var count: UInt64 { record.attempt?.count ?? 1 }
     }
 
-    private struct Key: Hashable {
+    private struct RefusedNameAndRule: Hashable {
         var name: String
         var rule: String
     }
 
-    private var entries: [Key: Entry] = [:]
+    private var entries: [RefusedNameAndRule: RefusalTally] = [:]
     private let room: Int
 
     package init(room: Int = Limits.refusalsMaximum) { self.room = room }
 
     /// The entries, with the most recently refused first.
-    package var sorted: [Entry] {
+    package var sorted: [RefusalTally] {
         entries.values.sorted {
             ($0.last.milliseconds, $0.record.attempt?.name ?? "")
                 > ($1.last.milliseconds, $1.record.attempt?.name ?? "")
@@ -42,9 +42,9 @@ package struct RefusedAttemptCounter: Sendable {
     {
         guard let attempt = record.attempt else { return record }
         var record = record
-        var key = Key(name: attempt.name, rule: record.rule)
+        var key = RefusedNameAndRule(name: attempt.name, rule: record.rule)
         if entries[key] == nil, entries.count >= room {
-            key = Key(name: RefusedAttemptCounter.others, rule: "")
+            key = RefusedNameAndRule(name: RefusedAttemptCounter.others, rule: "")
             record.attempt?.name = RefusedAttemptCounter.others
         }
         guard entries[key] == nil else {
@@ -52,7 +52,7 @@ package struct RefusedAttemptCounter: Sendable {
             entries[key]?.last = record.time
             return nil
         }
-        entries[key] = Entry(record: record, last: record.time)
+        entries[key] = RefusalTally(record: record, last: record.time)
         return record
     }
 

@@ -38,14 +38,14 @@ package struct PassedSocketReport: Hashable, Sendable {
 }
 
 /// The callee's ports that a caller declares in the `calls` key of its config.
-package enum CalledPorts: Hashable, Sendable {
+package enum CallerDeclaredPorts: Hashable, Sendable {
     case anyPort
     case ports([UInt16])
 }
 
 /// A callee's per-port access decisions for one caller. They are sent after each CALLS frame, and whenever they change.
-package struct PortVerdicts: Hashable, Sendable {
-    package enum Verdict: UInt8, Hashable, Sendable {
+package struct PortAccessDecisions: Hashable, Sendable {
+    package enum AccessDecision: UInt8, Hashable, Sendable {
         case deny = 0
         case allow = 1
         /// The port is allowed but unavailable: the program isn't listening on it, isn't ready, or is being replaced.
@@ -54,7 +54,7 @@ package struct PortVerdicts: Hashable, Sendable {
 
     package struct Port: Hashable, Sendable {
         package var port: ServicePort
-        package var verdict: Verdict
+        package var verdict: AccessDecision
         /// The deciding rule as it appears in records, such as `accepts[0] default/client` or `no rule`.
         package var rule: String
         /// The meaning depends on `verdict`. For `allow`: the program hasn't opened the port yet, so callers prefer other
@@ -67,7 +67,7 @@ package struct PortVerdicts: Hashable, Sendable {
         package var balancesByConnection: Bool = false
 
         package init(
-            port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false,
+            port: ServicePort, verdict: AccessDecision, rule: String, isStarting: Bool = false,
             http: HTTPProtocol? = nil
         ) {
             self.port = port
@@ -105,10 +105,10 @@ package enum ControlFrame: Hashable, Sendable {
     case accepted(StreamID)
     /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
-    case calls(CalledPorts)
+    case calls(CallerDeclaredPorts)
     /// Like `calls`, but asks which ports the callee's program is listening on right now. The number identifies the query.
-    case ask(CalledPorts, UInt64)
-    indirect case verdicts(PortVerdicts)
+    case ask(CallerDeclaredPorts, UInt64)
+    indirect case verdicts(PortAccessDecisions)
     /// The sender's policy head: the epoch and hash of its policy. If the head matches the receiver's, the leases (expiring
     /// permissions) of all flows in the session are renewed.
     case head(PolicyEpochAndHash)
@@ -141,9 +141,9 @@ extension ControlFrame {
         case .open(let stream, let open): pending.append(.open, stream, open.encoded)
         case .accepted(let stream): pending.append(.accepted, stream)
         case .reset(let stream, let reason): pending.append(.reset, stream, [reason.rawValue])
-        case .calls(let interest): pending.append(.calls, body: interest.cborItem(queryNumber: nil))
+        case .calls(let interest): pending.append(.calls, body: interest.encodedAsCBOR(queryNumber: nil))
         case .ask(let interest, let number):
-            pending.append(.calls, body: interest.cborItem(queryNumber: number))
+            pending.append(.calls, body: interest.encodedAsCBOR(queryNumber: number))
         case .verdicts(let verdicts): pending.append(.verdicts, body: verdicts.item)
         case .head(let head): pending.append(.head, body: head.item)
         case .policy(let message): pending.append(.policy, body: message.item)
@@ -171,12 +171,13 @@ extension ControlFrame {
             case .reset: return .reset(stream, try decodeCloseReason(body))
             case .calls:
                 let item = try decodeCBORBody(body)
-                let interest = CalledPorts(item)
-                return CalledPorts.queryNumber(item).map { .ask(interest, $0) } ?? .calls(interest)
-            case .verdicts: return .verdicts(try PortVerdicts(decodeCBORBody(body)))
+                let interest = CallerDeclaredPorts(item)
+                return CallerDeclaredPorts.decodeQueryNumber(from: item).map { .ask(interest, $0) }
+                    ?? .calls(interest)
+            case .verdicts: return .verdicts(try PortAccessDecisions(decodeCBORBody(body)))
             case .head: return .head(try PolicyEpochAndHash(frame: decodeCBORBody(body)))
             case .policy: return .policy(try PolicyMessage(decodeCBORBody(body)))
-            case .bundle: return decodeBundleFrame(try decodeCBORBody(body))
+            case .bundle: return decodeTrustBundleFrame(try decodeCBORBody(body))
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return PassedSocketReport(reading: body).map { .account(stream, $0) }
@@ -191,8 +192,8 @@ extension ControlFrame {
     }
 
     /// Decodes a BUNDLE frame. Returns nil for an unknown format from a newer version, because this frame may be skipped.
-    private static func decodeBundleFrame(_ item: CBOR) -> ControlFrame? {
-        item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(decodeBundleFrame)
+    private static func decodeTrustBundleFrame(_ item: CBOR) -> ControlFrame? {
+        item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(decodeTrustBundleFrame)
     }
 
     private static func decodeCBORBody(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CBOR {
@@ -266,10 +267,10 @@ extension PassedSocketReport {
     }
 }
 
-extension CalledPorts {
+extension CallerDeclaredPorts {
     /// Encodes the ports as a list, or as null for any port. A query number, if given, replaces the null, or is appended to the
     /// list as a nested list. Earlier versions ignore the number.
-    fileprivate func cborItem(queryNumber number: UInt64?) -> CBOR {
+    fileprivate func encodedAsCBOR(queryNumber number: UInt64?) -> CBOR {
         switch self {
         case .anyPort: number.map { .unsigned($0) } ?? .null
         case .ports(let ports):
@@ -279,7 +280,7 @@ extension CalledPorts {
         }
     }
 
-    fileprivate static func queryNumber(_ item: CBOR) -> UInt64? {
+    fileprivate static func decodeQueryNumber(from item: CBOR) -> UInt64? {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
@@ -301,7 +302,7 @@ extension PolicyEpochAndHash {
     }
 }
 
-extension PortVerdicts {
+extension PortAccessDecisions {
     /// Encodes the verdicts as a CBOR array: `[policy head, decision epoch, ports, load, query number]`. The last two fields are
     /// optional.
     fileprivate var item: CBOR {
@@ -327,7 +328,7 @@ extension PortVerdicts {
     }
 }
 
-extension PortVerdicts.Port {
+extension PortAccessDecisions.Port {
     fileprivate var item: CBOR {
         var row: [CBOR] = [
             .unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue)),
@@ -356,7 +357,7 @@ extension PortVerdicts.Port {
         // Treat an unknown verdict as a denial.
         self.init(
             port: ServicePort(port, known),
-            verdict: UInt8(exactly: raw).flatMap(PortVerdicts.Verdict.init) ?? .deny,
+            verdict: UInt8(exactly: raw).flatMap(PortAccessDecisions.AccessDecision.init) ?? .deny,
             rule: rule.truncatedRuleText,
             isStarting: fields.isTrue(4),
             http: known == .tcp ? (fields[7] ?? fields[5])?.asText.flatMap(HTTPProtocol.init) : nil)

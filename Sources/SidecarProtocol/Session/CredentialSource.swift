@@ -16,15 +16,16 @@ package final class CredentialSource {
 
     /// Records that a handshake's first message was answered. Returns false if any connection that shares this object has already
     /// answered the same message, which indicates a replay.
-    func recordHandshakeUnlessReplayed(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
+    func markAnsweredUnlessReplayed(_ flight: InitialHandshakePacket) -> Bool { answered.insert(flight) }
 
     /// The keys with which a `FirstHandshakeMessageFilter` checks first handshake messages before they reach a session.
-    package var firstFlightKeys: HandshakeTagKeys {
-        var keys = HandshakeTagKeys(
+    package var firstFlightKeys: HandshakeTagKeySet {
+        var keys = HandshakeTagKeySet(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
         // Add the tag key used by peers that were asked to dial this sidecar back.
         keys.addTagKeys(
-            [FirstFlight.tagKey(discoveryKey: current.discoveryKey.bytes)], for: .called,
+            [InitialHandshakePacket.authenticationTagKey(discoveryKey: current.discoveryKey.bytes)],
+            for: .called,
             of: current.bundle.id)
         return keys
     }
@@ -37,10 +38,11 @@ package final class CredentialSource {
 
     /// Returns the credential that the peer dialled. The tag in the peer's first handshake message is computed from that
     /// credential's static key.
-    func credential(for flight: FirstFlight, at now: WallTime) -> Credential? {
+    func credentialMatchingTag(of flight: InitialHandshakePacket, at now: WallTime) -> Credential? {
         dropExpiredCredentials(at: now)
         return ([current] + replaced).first {
-            flight.hasValidTag(for: FirstFlight.tagKey(staticKey: $0.staticKey.publicKey))
+            flight.hasValidTag(
+                for: InitialHandshakePacket.authenticationTagKey(staticKey: $0.staticKey.publicKey))
         }
     }
 

@@ -4,7 +4,7 @@ import Identity
 ///
 /// The session checks the message again, so a key that has expired in the meantime passes here but is rejected there.
 package struct FirstHandshakeMessageFilter: Sendable {
-    package enum Verdict: Hashable, Sendable {
+    package enum HandshakeCheckResult: Hashable, Sendable {
         /// More bytes are needed.
         case incomplete
         /// The message is valid and isn't a replay.
@@ -17,33 +17,35 @@ package struct FirstHandshakeMessageFilter: Sendable {
         HandshakePreamble.byteCount + HandshakePreamble.Pattern.xk.messageByteCount
         + HandshakePreamble.tagByteCount
 
-    private var keys: HandshakeTagKeys
+    private var keys: HandshakeTagKeySet
     private var passed: HandshakeReplayCache
 
-    package init(_ keys: HandshakeTagKeys) {
+    package init(_ keys: HandshakeTagKeySet) {
         self.keys = keys
         passed = HandshakeReplayCache()
     }
 
-    package mutating func setKeys(_ keys: HandshakeTagKeys) { self.keys = keys }
+    package mutating func setKeys(_ keys: HandshakeTagKeySet) { self.keys = keys }
 
     /// Checks a connection's first handshake message.
     ///
     /// - Parameter bytes: all bytes received so far. Any beyond the first message are ignored.
-    package mutating func check(_ bytes: UnsafeRawBufferPointer) -> Verdict {
+    package mutating func checkFirstMessage(_ bytes: UnsafeRawBufferPointer) -> HandshakeCheckResult {
         do throws(SessionError) {
-            guard let count = try FirstFlight.totalByteCount(startingWith: bytes), count <= bytes.count else {
+            guard let count = try InitialHandshakePacket.totalByteCount(startingWith: bytes),
+                count <= bytes.count
+            else {
                 return .incomplete
             }
-            let flight = try FirstFlight(parsing: Array(bytes[..<count]))
-            guard keys.hasValidTag(flight), passed.insert(flight) else { return .refused }
+            let flight = try InitialHandshakePacket(parsing: Array(bytes[..<count]))
+            guard keys.verifiesTag(of: flight), passed.insert(flight) else { return .refused }
             return .passes
         } catch { return .refused }
     }
 }
 
 /// The keys that verify the tag of a first handshake message, indexed by its pattern, domain and topic.
-package struct HandshakeTagKeys: Sendable {
+package struct HandshakeTagKeySet: Sendable {
     private struct LookupKey: Hashable {
         let pattern: HandshakePreamble.Pattern
         let domain: TrustDomainID
@@ -59,12 +61,14 @@ package struct HandshakeTagKeys: Sendable {
     /// Creates the key set for a sidecar's own static keys, given newest first.
     package init(domain: TrustDomainID, staticKeys: [X25519PublicKey]) {
         self.init()
-        addTagKeys(staticKeys.map { FirstFlight.tagKey(staticKey: $0) }, for: .xk, of: domain)
+        addTagKeys(
+            staticKeys.map { InitialHandshakePacket.authenticationTagKey(staticKey: $0) }, for: .xk,
+            of: domain)
     }
 
     /// Adds tag keys for first handshake messages with this pattern, domain and topic.
     ///
-    /// - Parameter keys: keys such as those returned by `FirstFlight.tagKey`.
+    /// - Parameter keys: keys such as those returned by `InitialHandshakePacket.authenticationTagKey`.
     package mutating func addTagKeys(
         _ keys: [[UInt8]], for pattern: HandshakePreamble.Pattern, of domain: TrustDomainID,
         topic: TopicID? = nil
@@ -72,7 +76,7 @@ package struct HandshakeTagKeys: Sendable {
         tagKeys[LookupKey(pattern: pattern, domain: domain, topic: topic), default: []] += keys
     }
 
-    func hasValidTag(_ flight: FirstFlight) -> Bool {
+    func verifiesTag(of flight: InitialHandshakePacket) -> Bool {
         let preamble = flight.preamble
         return [preamble.topic, nil].contains { (topic: TopicID?) in
             let goal = LookupKey(pattern: preamble.pattern, domain: preamble.domain, topic: topic)

@@ -97,7 +97,7 @@ package struct FrameHeader: Hashable, Sendable {
 /// Small frames from all streams accumulate here during an event loop iteration, and are sent in one record.
 struct PendingFrames {
     /// Marks where the plaintext of a record that awaits encryption ends in `bytes`.
-    struct PendingRecord {
+    struct PendingRecordBoundary {
         var end: Int
         /// Whether this is the last record to be encrypted with the current sending key.
         var endsKey = false
@@ -106,7 +106,7 @@ struct PendingFrames {
     static let recordBytesMaximum = Limits.recordBytesMaximum - 2 - AEAD.tagByteCount
 
     private(set) var bytes: [UInt8] = []
-    private(set) var records: [PendingRecord] = []
+    private(set) var records: [PendingRecordBoundary] = []
 
     var isEmpty: Bool { bytes.isEmpty }
 
@@ -125,7 +125,7 @@ struct PendingFrames {
         if let last = records.last, !last.endsKey, last.end - start + count <= Self.recordBytesMaximum {
             records[records.count - 1].end += count
         } else {
-            records.append(PendingRecord(end: bytes.count + count))
+            records.append(PendingRecordBoundary(end: bytes.count + count))
         }
         FrameHeader(type, stream, count: body.count).withBytes { bytes.append(contentsOf: $0) }
         bytes.append(contentsOf: body)
@@ -138,7 +138,7 @@ struct PendingFrames {
     }
 
     /// Marks the last record as the final one for the current key, so that later frames are encrypted with the next key.
-    mutating func markLastRecordOfCurrentKey() { records[records.count - 1].endsKey = true }
+    mutating func switchKeyAfterLastRecord() { records[records.count - 1].endsKey = true }
 
     mutating func removeAll() {
         bytes.removeAll(keepingCapacity: bytes.capacity <= Self.retainedBytesMaximum)

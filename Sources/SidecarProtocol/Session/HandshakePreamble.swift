@@ -71,21 +71,22 @@ package struct HandshakePreamble: Hashable, Sendable {
 }
 
 /// The first bytes received on a connection: the preamble, the first handshake message and the tag.
-package struct FirstFlight: Hashable, Sendable {
+package struct InitialHandshakePacket: Hashable, Sendable {
     package let preamble: HandshakePreamble
     package let message: [UInt8]
     private let signed: [UInt8]
     private let tag: [UInt8]
 
     /// The 16-byte tag as two integers, which need no heap allocation.
-    struct Tag: Hashable {
+    struct PackedAuthTag: Hashable {
         let high: UInt64
         let low: UInt64
     }
 
-    var shortTag: Tag {
+    var shortTag: PackedAuthTag {
         tag.withUnsafeBytes {
-            Tag(high: $0.bigEndian(at: 0, as: UInt64.self), low: $0.bigEndian(at: 8, as: UInt64.self))
+            PackedAuthTag(
+                high: $0.bigEndian(at: 0, as: UInt64.self), low: $0.bigEndian(at: 8, as: UInt64.self))
         }
     }
 
@@ -102,7 +103,7 @@ package struct FirstFlight: Hashable, Sendable {
     package init(parsing bytes: [UInt8]) throws(SessionError) {
         guard
             let count = try bytes.withBytes({ (raw) throws(SessionError) in
-                try FirstFlight.totalByteCount(startingWith: raw)
+                try InitialHandshakePacket.totalByteCount(startingWith: raw)
             }), count == bytes.count, let pattern = HandshakePreamble.Pattern(rawValue: bytes[4]),
             bytes[5] <= bytes[6], (bytes[5]...bytes[6]).contains(bytes[7]),
             let domain = TrustDomainID(Array(bytes[8..<40])), let topic = TopicID(Array(bytes[40..<56]))
@@ -116,7 +117,7 @@ package struct FirstFlight: Hashable, Sendable {
 
     /// Returns the encoded preamble and first handshake message, followed by their tag.
     ///
-    /// - Parameter key: the tag's key, such as the result of `tagKey`.
+    /// - Parameter key: the tag's key, such as the result of `authenticationTagKey`.
     package static func encode(_ preamble: HandshakePreamble, message: [UInt8], key: [UInt8]) -> [UInt8] {
         let signed = preamble.encoded + message
         return signed + BLAKE2b.hash(signed, key: key, count: HandshakePreamble.tagByteCount)
@@ -126,11 +127,11 @@ package struct FirstFlight: Hashable, Sendable {
         isEqualInConstantTime(tag, BLAKE2b.hash(signed, key: key, count: HandshakePreamble.tagByteCount))
     }
 
-    package static func tagKey(staticKey: X25519PublicKey) -> [UInt8] {
+    package static func authenticationTagKey(staticKey: X25519PublicKey) -> [UInt8] {
         BLAKE2b.hash(Array("mesh/1 preamble of a static key".utf8), key: staticKey.bytes)
     }
 
-    package static func tagKey(discoveryKey: [UInt8]) -> [UInt8] {
+    package static func authenticationTagKey(discoveryKey: [UInt8]) -> [UInt8] {
         BLAKE2b.hash(Array("mesh/1 preamble of a domain".utf8), key: discoveryKey)
     }
 }

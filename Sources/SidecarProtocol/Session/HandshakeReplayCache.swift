@@ -8,13 +8,13 @@ import Primitives
 /// so that an unauthenticated peer can't fill the cache.
 struct HandshakeReplayCache {
     /// The keyed hash (tag) of a whole first handshake message, which is sufficient to identify the message.
-    private typealias Tag = FirstFlight.Tag
+    private typealias Tag = InitialHandshakePacket.PackedAuthTag
 
     private var newer: Set<Tag> = []
     private var older: Set<Tag> = []
 
     /// Adds a first handshake message to the cache. Returns false if it was already there, which indicates a replay.
-    mutating func insert(_ flight: FirstFlight) -> Bool {
+    mutating func insert(_ flight: InitialHandshakePacket) -> Bool {
         guard !newer.contains(flight.shortTag), !older.contains(flight.shortTag) else { return false }
         if newer.count >= Limits.answeredFlightsMaximum / 2 {
             older = newer

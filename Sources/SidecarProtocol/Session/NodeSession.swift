@@ -34,7 +34,7 @@ package struct NodeSession {
     private var phase: Phase
     private let credential: Credential
     private let makeEphemeral: () -> X25519KeyPair
-    private var transport: NoiseTransport?
+    private var transport: NoiseTransportKeys?
     /// The other host's certificate, or nil until the session is established.
     package private(set) var peer: Certificate?
     package private(set) var peerIssuer: Certificate?
@@ -74,9 +74,9 @@ package struct NodeSession {
             pattern: .XX, initiator: true, prologue: preamble.encoded, s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do {
-            output = FirstFlight.encode(
+            output = InitialHandshakePacket.encode(
                 preamble, message: try state.writeMessage(payload: []),
-                key: NodeSession.handshakeTagKey(credential))
+                key: NodeSession.deriveHandshakeTagKey(from: credential))
         } catch { throw .handshake(error) }
         phase = .awaitingMessage2(state)
     }
@@ -151,7 +151,7 @@ package struct NodeSession {
         case .awaitingFirstFlight:
             let beginning = Array(input[start...].prefix(5))
             let count = try beginning.withBytes { (raw) throws(SessionError) in
-                try FirstFlight.totalByteCount(startingWith: raw)
+                try InitialHandshakePacket.totalByteCount(startingWith: raw)
             }
             guard let count, input.count - start >= count else { return nil }
             return start..<(start + count)
@@ -170,7 +170,8 @@ package struct NodeSession {
         -> NodeMessage?
     {
         switch phase {
-        case .awaitingFirstFlight: try respondToFirstHandshakeMessage(FirstFlight(parsing: unit), at: now)
+        case .awaitingFirstFlight:
+            try respondToFirstHandshakeMessage(InitialHandshakePacket(parsing: unit), at: now)
         case .awaitingMessage2(var state):
             let proof = try readHandshakeMessage(unit, &state)
             let offered = HandshakePreamble.versions
@@ -271,13 +272,13 @@ package struct NodeSession {
 // MARK: - The handshake
 
 extension NodeSession {
-    private mutating func respondToFirstHandshakeMessage(_ flight: FirstFlight, at now: Now)
+    private mutating func respondToFirstHandshakeMessage(_ flight: InitialHandshakePacket, at now: Now)
         throws(SessionError)
     {
         let preamble = flight.preamble
         guard preamble.pattern == .xx else { throw .malformedPreamble }
         guard preamble.domain == credential.bundle.id else { throw .otherDomain }
-        guard flight.hasValidTag(for: NodeSession.handshakeTagKey(credential)) else {
+        guard flight.hasValidTag(for: NodeSession.deriveHandshakeTagKey(from: credential)) else {
             throw .wrongPreambleTag
         }
         guard highestCommonVersion(preamble.offered, HandshakePreamble.versions) == preamble.chosen else {
@@ -321,13 +322,13 @@ extension NodeSession {
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let verified: VerifiedIdentity
         do {
-            verified = try proof.verifiedIdentity(
-                by: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
+            verified = try proof.verifyPeerIdentity(
+                against: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
             peerClock = proof.time.map { (verified.certificate, $0) }
         } catch {
             if let time = proof.time,
-                let then = try? proof.verifiedIdentity(
-                    by: credential.bundle, staticKey: staticKey, expected: nil, at: time)
+                let then = try? proof.verifyPeerIdentity(
+                    against: credential.bundle, staticKey: staticKey, expected: nil, at: time)
             {
                 peerClock = (then.certificate, time)
             }
@@ -359,8 +360,8 @@ extension NodeSession {
         end = now.monotonic + .milliseconds(UInt64(life))
     }
 
-    private static func handshakeTagKey(_ credential: Credential) -> [UInt8] {
-        FirstFlight.tagKey(discoveryKey: credential.discoveryKey.bytes)
+    private static func deriveHandshakeTagKey(from credential: Credential) -> [UInt8] {
+        InitialHandshakePacket.authenticationTagKey(discoveryKey: credential.discoveryKey.bytes)
     }
 
     private static func nodesTopicID(_ credential: Credential) -> TopicID {

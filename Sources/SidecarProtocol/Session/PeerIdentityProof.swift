@@ -17,13 +17,13 @@ struct PeerIdentityProof {
     var certificate: [UInt8]
     /// The issuer's certificate.
     var issuer: [UInt8]
-    var ciphers: RecordCiphers
+    var ciphers: OptionalRecordCiphers
     /// The responder's ML-KEM encapsulation key, or the initiator's ciphertext. See `HybridKeyAgreement`.
     var encapsulation: [UInt8]?
     var statements: [[UInt8]] = []
     var time: WallTime?
 
-    init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers = []) {
+    init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: OptionalRecordCiphers = []) {
         self.versions = versions
         self.ciphers = ciphers
         certificate = credential.certificate.encoded
@@ -55,7 +55,8 @@ struct PeerIdentityProof {
             let issuers = try fields.byteStrings(3, "chain")
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]
-            ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
+            ciphers = OptionalRecordCiphers(
+                rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
             if fields.has(66) { encapsulation = try fields.bytes(66, "ML-KEM") }
             if fields.has(100) { statements = try fields.byteStrings(100, "statements") }
             time = fields[180]?.asWallTime
@@ -68,8 +69,8 @@ struct PeerIdentityProof {
     /// - Parameters:
     ///   - staticKey: the key that the handshake authenticated.
     ///   - expected: the identity that the peer must have, if known.
-    func verifiedIdentity(
-        by bundle: TrustBundle, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
+    func verifyPeerIdentity(
+        against bundle: TrustBundle, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
         at now: WallTime
     ) throws(SessionError) -> VerifiedIdentity {
         let leaf: Certificate

@@ -51,15 +51,15 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         case tooOften
     }
 
-    private struct Slot {
+    private struct PendingConnection {
         let connection: Connection
         let source: ConnectionSource
         let since: MonotonicTime
     }
 
-    private let capacity: HandshakeLimits
+    private let capacity: PendingHandshakeLimits
     /// The connections that haven't sent a valid first handshake message yet, oldest first.
-    private var silent: [Slot] = []
+    private var silent: [PendingConnection] = []
     /// The number of connections per source that haven't sent their first handshake message. Sources with none have no entry.
     private var shares: [ConnectionSource: Int] = [:]
     private var handshaking: [Connection] = []
@@ -67,7 +67,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
     /// The time at which idle sources were last removed from `rates`.
     private var sweptAt: MonotonicTime?
 
-    package init(capacity: HandshakeLimits = HandshakeLimits()) { self.capacity = capacity }
+    package init(capacity: PendingHandshakeLimits = PendingHandshakeLimits()) { self.capacity = capacity }
 
     package var silentCount: Int { silent.count }
     package var handshakingCount: Int { handshaking.count }
@@ -94,7 +94,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         } else if silent.count >= capacity.silent, let greediest = sourceWithMostConnections {
             closing += evictOldestConnection(of: greediest)
         }
-        silent.append(Slot(connection: connection, source: source, since: now))
+        silent.append(PendingConnection(connection: connection, source: source, since: now))
         shares[source, default: 0] += 1
         return closing
     }
@@ -153,7 +153,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         return [removeWaitingSlot(at: index).connection]
     }
 
-    private mutating func removeWaitingSlot(at index: Int) -> Slot {
+    private mutating func removeWaitingSlot(at index: Int) -> PendingConnection {
         let slot = silent.remove(at: index)
         let left = shares[slot.source, default: 1] - 1
         shares[slot.source] = left > 0 ? left : nil
@@ -189,7 +189,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
 }
 
 /// The slot limits of one listener, grouped so that tests can use smaller ones.
-package struct HandshakeLimits: Hashable, Sendable {
+package struct PendingHandshakeLimits: Hashable, Sendable {
     package var silent = Limits.silentConnectionsMaximum
     package var silentOfOneSource = Limits.silentConnectionsOfOneSourceMaximum
     package var handshaking = Limits.handshakesMaximum

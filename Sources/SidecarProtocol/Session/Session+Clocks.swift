@@ -59,7 +59,7 @@ struct SessionTimers {
 
     /// Returns true, and reschedules, if the due ping can be skipped. Periodic HEAD frames already keep an idle session alive, so
     /// only every fourth ping is needed, to measure the round trip.
-    mutating func skipPingIfRedundant(at now: MonotonicTime) -> Bool {
+    mutating func postponePingIfRedundant(at now: MonotonicTime) -> Bool {
         guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
             return false
         }
@@ -76,7 +76,7 @@ struct SessionTimers {
 
     /// Records the answer to a ping, and returns whether to measure again immediately. The first ping is always repeated, because
     /// it also waited for the peer's handshake processing.
-    mutating func recordPongAndCheckRepeat(_ number: UInt64, at now: MonotonicTime) -> Bool {
+    mutating func recordPongAndCheckIfRemeasuring(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
         let duration = now - ping.at
@@ -124,8 +124,10 @@ extension Session {
             phase = .failed
             throw .silence
         }
-        if let due = clocks.pingDue, due <= time, !(streams.isEmpty && clocks.skipPingIfRedundant(at: time)) {
-            queuePing(at: time)
+        if let due = clocks.pingDue, due <= time,
+            !(streams.isEmpty && clocks.postponePingIfRedundant(at: time))
+        {
+            queueTimedPing(at: time)
         }
         if let due = clocks.rekeyDue, due <= time { beginRekey(at: time) }
         if hasReachedKeyLimit { beginRekey(at: time) }
@@ -142,11 +144,11 @@ extension Session {
         for _ in 0..<(isLarge ? 4_096 / (FrameHeader.byteCount + filler.count) : 0) {
             pending.append(.ping, StreamID(number: 0), filler)
         }
-        return queuePing(at: now)
+        return queueTimedPing(at: now)
     }
 
     @discardableResult
-    func queuePing(at now: MonotonicTime) -> UInt64 {
+    func queueTimedPing(at now: MonotonicTime) -> UInt64 {
         let number = clocks.registerOutgoingPing(at: now)
         withUnsafeBytes(of: number.bigEndian) { pending.append(.ping, StreamID(number: 0), $0) }
         return number
@@ -163,7 +165,7 @@ extension Session {
     ) throws(SessionError) -> SessionEvent {
         guard body.count >= 8 else { throw .malformedFrame(type: FrameType.pong.rawValue) }
         let number = body.bigEndian(at: 0, as: UInt64.self)
-        if clocks.recordPongAndCheckRepeat(number, at: now) { queuePing(at: now) }
+        if clocks.recordPongAndCheckIfRemeasuring(number, at: now) { queueTimedPing(at: now) }
         return .answered(ping: number)
     }
 }

@@ -9,7 +9,9 @@ extension Session {
     /// Returns the total length of the first flight, handshake message or record that begins with `start`, or nil if too few
     /// bytes have arrived to tell.
     package func nextMessageByteCount(_ start: UnsafeRawBufferPointer) throws(SessionError) -> Int? {
-        if case .awaitingFirstFlight = phase { return try FirstFlight.totalByteCount(startingWith: start) }
+        if case .awaitingFirstFlight = phase {
+            return try InitialHandshakePacket.totalByteCount(startingWith: start)
+        }
         guard start.count >= 2 else { return nil }
         let length = Int(start.bigEndian(at: 0, as: UInt16.self))
         let maximum =
@@ -24,7 +26,7 @@ extension Session {
     ///   - unit: exactly as many bytes as `nextMessageByteCount` returned.
     ///   - out: a buffer at least as large, or the bytes of `unit` after its length prefix to decrypt in place.
     /// - Returns: the length of the plaintext, or 0 for a handshake message.
-    package func receive(
+    package func receiveHandshakeMessageOrRecord(
         _ unit: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer, at now: Now
     ) throws(SessionError) -> Int {
         counters.bytesReceived &+= UInt64(unit.count)
@@ -32,13 +34,13 @@ extension Session {
             switch phase {
             case .established:
                 clocks.recordActivity(at: now.monotonic)
-                do throws(SessionError) { return try decryptRecord(unit, into: out) } catch {
+                do throws(SessionError) { return try decryptTransportRecord(unit, into: out) } catch {
                     queueGoodbye(error)
                     throw error
                 }
             case .awaitingFirstFlight(let source):
                 let handshake = try ResponderHandshake(
-                    FirstFlight(parsing: Array(unit)), credentials: source, versions: versions,
+                    InitialHandshakePacket(parsing: Array(unit)), credentials: source, versions: versions,
                     ciphers: ciphers, hybrid: hybrid,
                     ephemeral: makeEphemeral, at: now.wall, output: &rawOutput)
                 phase = .awaitingMessage3(handshake)
@@ -81,7 +83,7 @@ extension Session {
         return nil
     }
 
-    private func decryptRecord(
+    private func decryptTransportRecord(
         _ unit: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> Int {
         if let next = nextReceive {
@@ -106,8 +108,8 @@ extension Session {
         }
         let body = plaintext.slice(range)
         switch type {
-        case .data: return try readData(header.stream, body, range, at: now.monotonic)
-        case .datagram: return try readDatagram(header.stream, body, range, at: now.monotonic)
+        case .data: return try readDataFrame(header.stream, body, range, at: now.monotonic)
+        case .datagram: return try readDatagramFrame(header.stream, body, range, at: now.monotonic)
         case .end: return try readEndOfStreamFrame(header.stream)
         case .credit: return try readCreditFrame(header.stream, body)
         case .ping: try readPing(body)
@@ -175,7 +177,7 @@ extension Session {
         return nil
     }
 
-    private func readData(
+    private func readDataFrame(
         _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
         guard let stream = try streamIfOpen(id) else { return nil }
@@ -184,7 +186,7 @@ extension Session {
         guard !body.isEmpty else { return nil }
         arrivals.recordArrival(id, at: now)
         guard let permit = stream.permit else {
-            return bufferUntilAttached(stream, body.count) { $0.bytes += body }
+            return bufferForUnattachedStream(stream, body.count) { $0.bytes += body }
         }
         guard permit.authorizeAndCountReceived(body.count) else {
             return resetStreamAndMakeEvent(stream, .policy)
@@ -192,7 +194,7 @@ extension Session {
         return .data(id, range)
     }
 
-    private func readDatagram(
+    private func readDatagramFrame(
         _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
         guard let stream = try streamIfOpen(id) else { return nil }
@@ -206,7 +208,7 @@ extension Session {
                 stream.held?.datagrams.removeFirst()
                 counters.datagramsDropped &+= 1
             }
-            return bufferUntilAttached(stream, body.count) { $0.datagrams.append(Array(body)) }
+            return bufferForUnattachedStream(stream, body.count) { $0.datagrams.append(Array(body)) }
         }
         guard permit.authorizeAndCountReceived(body.count) else {
             return resetStreamAndMakeEvent(stream, .policy)
@@ -218,7 +220,7 @@ extension Session {
         guard let stream = try streamIfOpen(id) else { return nil }
         guard !stream.hasReceivedEnd else { throw .unexpectedStream(id) }
         stream.hasReceivedEnd = true
-        guard stream.permit != nil else { return bufferUntilAttached(stream, 0) { $0.hasEnded = true } }
+        guard stream.permit != nil else { return bufferForUnattachedStream(stream, 0) { $0.hasEnded = true } }
         if stream.hasEnded { remove(stream) }
         return .end(id)
     }
@@ -237,14 +239,14 @@ extension Session {
 
     /// Buffers data for a stream that isn't attached yet. The receive window limits each stream, and the stream is reset if the
     /// session's total is exceeded.
-    private func bufferUntilAttached(
-        _ stream: SessionStream, _ count: Int, _ change: (inout PreAuthorizationPayload) -> Void
+    private func bufferForUnattachedStream(
+        _ stream: SessionStream, _ count: Int, _ change: (inout DataAwaitingAuthorization) -> Void
     ) -> SessionEvent? {
         guard heldByteCount + count <= Limits.sessionHeldBytesMaximum else {
             return resetStreamAndMakeEvent(stream, .limit)
         }
         heldByteCount += count
-        var held = stream.held ?? PreAuthorizationPayload()
+        var held = stream.held ?? DataAwaitingAuthorization()
         stream.held = nil
         change(&held)
         stream.held = held

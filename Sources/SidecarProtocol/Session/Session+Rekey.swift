@@ -13,7 +13,7 @@ extension Session {
         guard isEstablished, case .idle = rekey, let peer, let transport else { return }
         var state = HandshakeState(
             pattern: .XK, initiator: true,
-            prologue: RekeyState.prologue(
+            prologue: RekeyHandshakeState.noisePrologue(
                 firstHash: peer.handshakeHash, currentHash: transport.handshakeHash),
             s: credential.staticKey, e: makeEphemeral(), rs: peer.staticKey)
         // This can fail only for a static key of small order, with which the session couldn't have been established.
@@ -35,7 +35,7 @@ extension Session {
         self.peer = peer
         counters.handshakes &+= 1
         clocks.recordEstablished(at: now.monotonic)
-        queuePing(at: now.monotonic)
+        queueTimedPing(at: now.monotonic)
         events.append(.established(peer))
         rekeyIfCredentialChanged(at: now.monotonic)
     }
@@ -57,12 +57,12 @@ extension Session {
         case .idle: break
         case .sentFirst:
             // Both sides started a rekey. The one with the lower static key continues, and the peer applies the same rule.
-            if isKeyOrdered(own.staticKey.publicKey, before: peer.staticKey) { return }
+            if isKeyLexicographicallyLess(own.staticKey.publicKey, than: peer.staticKey) { return }
         case .sentSecond, .sentThird: throw .unexpectedRekey
         }
         var state = HandshakeState(
             pattern: .XK, initiator: false,
-            prologue: RekeyState.prologue(
+            prologue: RekeyHandshakeState.noisePrologue(
                 firstHash: peer.handshakeHash, currentHash: transport.handshakeHash),
             s: own.staticKey, e: makeEphemeral(), rs: nil)
         do {
@@ -85,14 +85,14 @@ extension Session {
         let proof = try PeerIdentityProof(parsing: payload)
         // Verify against the newest trust bundle, which may have arrived since the first message.
         let bundle = self.credential.bundle
-        let verified = try proof.verifiedIdentity(
-            by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
+        let verified = try proof.verifyPeerIdentity(
+            against: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
         var own = PeerIdentityProof(credential, versions: versions, ciphers: ciphers)
         let secret = try hybrid.encapsulateSecret(proof, in: &own)
         let message: [UInt8]
         do { message = try state.writeMessage(payload: own.encoded) } catch { throw .handshake(error) }
         pending.append(.rekey3, StreamID(number: 0), message)
-        pending.markLastRecordOfCurrentKey()
+        pending.switchKeyAfterLastRecord()
         let result = HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers), mixing: secret, peer: verified,
             bundle: bundle.sequence, own: credential)
@@ -111,15 +111,15 @@ extension Session {
         do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let proof = try PeerIdentityProof(parsing: payload)
-        let verified = try proof.verifiedIdentity(
-            by: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
+        let verified = try proof.verifyPeerIdentity(
+            against: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
             at: now.wall)
         let result = HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
             mixing: try HybridKeyAgreement.decapsulateSecret(in: proof, for: offered), peer: verified,
             bundle: credential.bundle.sequence, own: own)
         pending.append(.rekeyed)
-        pending.markLastRecordOfCurrentKey()
+        pending.switchKeyAfterLastRecord()
         nextSend = result.transport.send
         completeRekey(result, at: now)
     }
@@ -135,7 +135,7 @@ extension Session {
     private func completeRekey(_ result: HandshakeResult, at now: Now) {
         guard let peer, let transport else { return }
         nextReceive = result.transport.receive
-        self.transport = NoiseTransport(
+        self.transport = NoiseTransportKeys(
             send: transport.send, receive: transport.receive,
             handshakeHash: result.transport.handshakeHash)
         own = result.own

@@ -28,7 +28,7 @@ extension Session {
         guard isEstablished, let stream = streams[id.number], !stream.hasSentEnd, let permit = stream.permit
         else { return .gone }
         let count = min(payload.count, stream.sendCredit)
-        guard permit.authorizeAndCountSent(count) else { return resetUnpermittedStream(stream) }
+        guard permit.authorizeAndCountSent(count) else { return resetStreamWithoutPermit(stream) }
         guard count > 0 else { return .sent(taken: 0, written: 0) }
         stream.sendCredit -= count
         let written = try encryptOrQueueFrame(.data, id, payload.slice(0..<count), into: out)
@@ -44,7 +44,7 @@ extension Session {
         guard isEstablished, payload.count <= Limits.datagramBytesMaximum,
             let stream = streams[id.number], stream.isDatagram, let permit = stream.permit
         else { return .gone }
-        guard permit.authorizeAndCountSent(payload.count) else { return resetUnpermittedStream(stream) }
+        guard permit.authorizeAndCountSent(payload.count) else { return resetStreamWithoutPermit(stream) }
         return .sent(
             taken: payload.count, written: try encryptOrQueueFrame(.datagram, id, payload, into: out))
     }
@@ -121,7 +121,7 @@ extension Session {
         if written != nil { rawOutput += record }
     }
 
-    private func resetUnpermittedStream(_ stream: SessionStream) -> SendOutcome {
+    private func resetStreamWithoutPermit(_ stream: SessionStream) -> SendOutcome {
         resetStream(stream.id, .policy)
         return .notPermitted
     }

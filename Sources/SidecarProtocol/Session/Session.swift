@@ -41,7 +41,7 @@ package final class Session {
     let isInitiator: Bool
     let versions: ClosedRange<UInt8>
     /// The ciphers that records may use beside ChaChaPoly.
-    let ciphers: RecordCiphers
+    let ciphers: OptionalRecordCiphers
     let hybrid: HybridKeyAgreement
     /// Generates a fresh ephemeral key pair for each handshake.
     let makeEphemeral: () -> X25519KeyPair
@@ -53,11 +53,11 @@ package final class Session {
     package internal(set) var peer: SessionPeer?
     /// Whether the session's keys were derived with ML-KEM in addition to X25519.
     package internal(set) var isHybrid = false
-    var transport: NoiseTransport?
+    var transport: NoiseTransportKeys?
     /// This side's credential in the latest handshake.
     var own: Credential?
     var nextSend: CipherState?
-    var rekey = RekeyState.idle
+    var rekey = RekeyHandshakeState.idle
     /// The new receiving key, if the current encrypted record completed a rekey. The key takes effect with the next record.
     var nextReceive: CipherState?
     var rekeyRecordsMaximum = Limits.rekeyRecordsMaximum
@@ -80,8 +80,8 @@ package final class Session {
 
     /// Creates the dialling side of a session. The first handshake message is immediately ready to be flushed.
     package init(
-        dialling target: DialTarget, credential: Credential,
-        versions: ClosedRange<UInt8> = HandshakePreamble.versions, ciphers: RecordCiphers = [],
+        dialling target: PeerDialTarget, credential: Credential,
+        versions: ClosedRange<UInt8> = HandshakePreamble.versions, ciphers: OptionalRecordCiphers = [],
         hybrid: HybridKeyAgreement = .off, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
         let handshake = try InitiatorHandshake(
@@ -102,7 +102,7 @@ package final class Session {
     /// Creates the accepting side of a session.
     package init(
         accepting credentials: CredentialSource, versions: ClosedRange<UInt8> = HandshakePreamble.versions,
-        ciphers: RecordCiphers = [], hybrid: HybridKeyAgreement = .off,
+        ciphers: OptionalRecordCiphers = [], hybrid: HybridKeyAgreement = .off,
         makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
         phase = .awaitingFirstFlight(credentials)
@@ -153,10 +153,10 @@ package final class Session {
 
     /// Gives an inbound stream its permit (authorization), and returns the data buffered so far. Returns nil if the stream has
     /// closed or already has a permit. If the permit is no longer valid, resets the stream and returns nil.
-    package func attachPermit(to id: StreamID, permit: FlowPermit) -> PreAuthorizationPayload? {
+    package func authorizeInboundStream(_ id: StreamID, permit: FlowPermit) -> DataAwaitingAuthorization? {
         guard let stream = streams[id.number], stream.permit == nil else { return nil }
-        let held = stream.held ?? PreAuthorizationPayload()
-        discardHeldPayload(stream)
+        let held = stream.held ?? DataAwaitingAuthorization()
+        discardPreAuthorizationPayload(of: stream)
         guard permit.authorizeAndCountReceived(held.byteCount) else {
             resetStream(id, .policy)
             return nil
@@ -197,19 +197,19 @@ package final class Session {
     }
 
     /// Returns the number of the stream's received bytes that the workload hasn't consumed yet.
-    package func unconsumedByteCount(on id: StreamID) -> Int {
+    package func unconsumedReceivedByteCount(on id: StreamID) -> Int {
         streams[id.number]?.window.waitingByteCount ?? 0
     }
 
     func isLocallyInitiated(_ id: StreamID) -> Bool { (id.number & 1 == 1) == isInitiator }
 
     func remove(_ stream: SessionStream) {
-        discardHeldPayload(stream)
+        discardPreAuthorizationPayload(of: stream)
         windowGrowth -= stream.window.growth
         streams[stream.id.number] = nil
     }
 
-    private func discardHeldPayload(_ stream: SessionStream) {
+    private func discardPreAuthorizationPayload(of stream: SessionStream) {
         guard let held = stream.held else { return }
         heldByteCount -= held.byteCount
         stream.held = nil

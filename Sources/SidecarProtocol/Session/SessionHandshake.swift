@@ -18,7 +18,7 @@ import Primitives
 
 /// The result of a completed handshake: the session's keys, the peer's verified identity, and this side's credential.
 struct HandshakeResult {
-    var transport: NoiseTransport
+    var transport: NoiseTransportKeys
     var peer: VerifiedIdentity
     /// The sequence number of the trust bundle against which the peer's certificate was verified.
     var bundle: UInt64
@@ -47,8 +47,8 @@ struct InitiatorHandshake {
     private let credential: Credential
     private let offered: ClosedRange<UInt8>
     private let chosen: UInt8
-    private let ciphers: RecordCiphers
-    private let target: DialTarget
+    private let ciphers: OptionalRecordCiphers
+    private let target: PeerDialTarget
 
     /// Starts a handshake with `target`.
     ///
@@ -56,7 +56,8 @@ struct InitiatorHandshake {
     ///   - versions: the protocol versions that this side supports.
     ///   - output: the buffer to which the first handshake message is appended.
     init(
-        target: DialTarget, credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers,
+        target: PeerDialTarget, credential: Credential, versions: ClosedRange<UInt8>,
+        ciphers: OptionalRecordCiphers,
         ephemeral: X25519KeyPair, output: inout [UInt8]
     ) throws(SessionError) {
         guard let chosen = highestCommonVersion(versions, target.versions) else {
@@ -74,9 +75,9 @@ struct InitiatorHandshake {
             pattern: .XK, initiator: true, prologue: preamble.encoded, s: credential.staticKey,
             e: ephemeral, rs: target.staticKey)
         do {
-            output += FirstFlight.encode(
+            output += InitialHandshakePacket.encode(
                 preamble, message: try state.writeMessage(payload: []),
-                key: FirstFlight.tagKey(staticKey: target.staticKey))
+                key: InitialHandshakePacket.authenticationTagKey(staticKey: target.staticKey))
         } catch { throw .handshake(error) }
     }
 
@@ -88,8 +89,8 @@ struct InitiatorHandshake {
         guard highestCommonVersion(offered, proof.versions) == chosen else {
             throw .version(chosen: chosen, peer: proof.versions)
         }
-        let peer = try proof.verifiedIdentity(
-            by: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
+        let peer = try proof.verifyPeerIdentity(
+            against: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
             at: now)
         var own = PeerIdentityProof(credential, versions: offered, ciphers: ciphers)
         let secret = try hybrid.encapsulateSecret(proof, in: &own)
@@ -111,7 +112,7 @@ struct InitiatorHandshake {
 struct ResponderHandshake {
     private var state: HandshakeState
     private let credential: Credential
-    private let ciphers: RecordCiphers
+    private let ciphers: OptionalRecordCiphers
     /// The newest trust bundle, which verifies the peer. `credential` may have been replaced, and its older bundle may lack the
     /// peer's root.
     private let bundle: TrustBundle
@@ -119,20 +120,21 @@ struct ResponderHandshake {
 
     /// Reads the first flight and writes message 2.
     init(
-        _ flight: FirstFlight, credentials: CredentialSource, versions: ClosedRange<UInt8>,
-        ciphers: RecordCiphers, hybrid: HybridKeyAgreement, ephemeral: () -> X25519KeyPair, at now: WallTime,
+        _ flight: InitialHandshakePacket, credentials: CredentialSource, versions: ClosedRange<UInt8>,
+        ciphers: OptionalRecordCiphers, hybrid: HybridKeyAgreement, ephemeral: () -> X25519KeyPair,
+        at now: WallTime,
         output: inout [UInt8]
     ) throws(SessionError) {
         guard flight.preamble.pattern == .xk else { throw .malformedPreamble }
         guard flight.preamble.domain == credentials.current.bundle.id else { throw .otherDomain }
-        guard let credential = credentials.credential(for: flight, at: now) else {
+        guard let credential = credentials.credentialMatchingTag(of: flight, at: now) else {
             throw .wrongPreambleTag
         }
         let preamble = flight.preamble
         guard highestCommonVersion(preamble.offered, versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
-        guard credentials.recordHandshakeUnlessReplayed(flight) else { throw .repeatedFirstFlight }
+        guard credentials.markAnsweredUnlessReplayed(flight) else { throw .repeatedFirstFlight }
         self.credential = credential
         self.ciphers = ciphers
         bundle = credentials.current.bundle
@@ -155,7 +157,7 @@ struct ResponderHandshake {
         do { payload = try state.readMessage(message) } catch { throw .handshake(error) }
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let proof = try PeerIdentityProof(parsing: payload)
-        let peer = try proof.verifiedIdentity(by: bundle, staticKey: staticKey, expected: nil, at: now)
+        let peer = try proof.verifyPeerIdentity(against: bundle, staticKey: staticKey, expected: nil, at: now)
         return HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
             mixing: try HybridKeyAgreement.decapsulateSecret(in: proof, for: offered), peer: peer,

@@ -14,7 +14,7 @@ final class SessionStream {
     var hasSentEnd = false
     var hasReceivedEnd = false
     /// Payload that arrived before the flow was authorized.
-    var held: PreAuthorizationPayload?
+    var held: DataAwaitingAuthorization?
 
     init(id: StreamID, isDatagram: Bool, permit: FlowPermit?) {
         self.id = id
@@ -26,7 +26,7 @@ final class SessionStream {
 }
 
 /// The data of a stream that the peer has opened and that isn't authorized yet. It is buffered until then.
-package struct PreAuthorizationPayload {
+package struct DataAwaitingAuthorization {
     package var bytes: [UInt8] = []
     package var datagrams: [[UInt8]] = []
     package var hasEnded = false

@@ -55,7 +55,7 @@ package struct TCPPacingState: Sendable {
         readAt.map { $0 + TCPPacingState.turn <= now } ?? true
     }
 
-    package mutating func update(_ reading: TCPStatisticsSample, at now: MonotonicTime) {
+    package mutating func updatePacing(from reading: TCPStatisticsSample, at now: MonotonicTime) {
         // Ignore losses in the first reading, because it doesn't show when they happened.
         let hasLost: Bool = readAt != nil && reading.retransmissions != retransmissions
         readAt = now

@@ -38,7 +38,7 @@ final class Dialler {
     }
 
     /// Until the callee has proved itself, within 10 seconds.
-    private static func shakeHands(_ target: DialTarget, _ credential: Credential) -> String? {
+    private static func shakeHands(_ target: PeerDialTarget, _ credential: Credential) -> String? {
         let connection = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(connection) }
         var timeout = timeval(tv_sec: 10, tv_usec: 0)
@@ -72,7 +72,7 @@ final class Dialler {
                 var out = [UInt8](repeating: 0, count: unit)
                 try received.prefix(unit).withUnsafeBytes { bytes in
                     try out.withUnsafeMutableBytes {
-                        _ = try session.receive(bytes, into: $0, at: .current())
+                        _ = try session.receiveHandshakeMessageOrRecord(bytes, into: $0, at: .current())
                     }
                 }
                 try send(session, connection)
@@ -90,7 +90,7 @@ final class Dialler {
 
 /// A certificate from this user's issuer, and the callee's announcement from its node.
 private final class Finding {
-    typealias Found = (DialTarget, Credential)
+    typealias Found = (PeerDialTarget, Credential)
 
     private let callee: WorkloadName
     private let promise: EventLoopPromise<Found>
@@ -150,7 +150,7 @@ private final class Finding {
                 guard let announcement = try? Announcement(canonical: bytes) else { return }
                 promise.succeed(
                     (
-                        DialTarget(
+                        PeerDialTarget(
                             endpoints: announcement.endpoints, staticKey: announcement.staticKey,
                             workload: callee, topic: topic, versions: announcement.versions), credential
                     ))

@@ -65,13 +65,13 @@ struct StateMachineFlood {
             _ = slots.addConnectionAwaitingFirstMessage(number, from: source, at: now)
             return
         }
-        let verdict = flight.withUnsafeBytes { gate.check($0) }
+        let verdict = flight.withUnsafeBytes { gate.checkFirstMessage($0) }
         precondition(verdict == .refused, "a bogus first flight was answered")
     }
 
     /// The caller's session; nil where the handshake has failed.
     static func honest(
-        _ gate: inout FirstHandshakeMessageFilter, _ source: CredentialSource, _ target: DialTarget,
+        _ gate: inout FirstHandshakeMessageFilter, _ source: CredentialSource, _ target: PeerDialTarget,
         _ credential: Credential, _ hybrid: HybridKeyAgreement = .off
     ) -> Session? {
         func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
@@ -81,7 +81,7 @@ struct StateMachineFlood {
                 dialling: target, credential: credential, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
         else { return nil }
         let callee = Session(accepting: source, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
-        guard pass(caller, callee, now, by: { gate.check($0) == .passes }),
+        guard pass(caller, callee, now, by: { gate.checkFirstMessage($0) == .passes }),
             pass(callee, caller, now), pass(caller, callee, now)
         else { return nil }
         return caller.isEstablished && callee.isEstablished ? caller : nil
@@ -106,7 +106,8 @@ struct StateMachineFlood {
                 }
                 let bytes = UnsafeRawBufferPointer(rebasing: rest[..<unit])
                 return out.withUnsafeMutableBytes {
-                    (try? receiver.receive(bytes, into: $0, at: now)) == nil ? nil : unit
+                    (try? receiver.receiveHandshakeMessageOrRecord(bytes, into: $0, at: now)) == nil
+                        ? nil : unit
                 }
             }
             guard let taken else { return false }
@@ -116,12 +117,12 @@ struct StateMachineFlood {
     }
 
     /// First flights of the right form and for the right domain, with random message and tag.
-    private static func bogus(_ count: Int, _ target: DialTarget, _ credential: Credential) -> [[UInt8]] {
+    private static func bogus(_ count: Int, _ target: PeerDialTarget, _ credential: Credential) -> [[UInt8]] {
         let preamble = HandshakePreamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: credential.bundle.id, topic: target.topic)
         return (0..<count).map { _ in
             let message = (0..<48).map { _ in UInt8.random(in: 0...255) }
-            return FirstFlight.encode(preamble, message: message, key: [UInt8.random(in: 0...255)])
+            return InitialHandshakePacket.encode(preamble, message: message, key: [UInt8.random(in: 0...255)])
         }
     }
 
@@ -160,8 +161,8 @@ struct BenchDomain {
 
     func name(_ name: String) -> WorkloadName { try! WorkloadName(namespace: "default", name: name) }
 
-    func target(_ web: Credential) -> DialTarget {
-        DialTarget(
+    func target(_ web: Credential) -> PeerDialTarget {
+        PeerDialTarget(
             endpoints: [], staticKey: web.staticKey.publicKey, workload: name("web"),
             topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: 1...1)
     }

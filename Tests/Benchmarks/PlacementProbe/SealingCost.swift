@@ -24,11 +24,13 @@ enum SealingCost {
         ).signed(by: root)
         var keys: [[OrderDecryptionKey]] = try (0..<hosts).map { number in
             let key = SigningKeyPair(seed: random())
-            let host = HostRegistry.Host(
+            let host = HostRegistry.RegisteredHost(
                 name: "h\(number)", key: key.publicKey, names: [.everything], joined: now)
             return [
                 OrderDecryptionKey(
-                    key, try host.issuerCertificate(of: bundle.trustDomain, by: root, at: now, serial: 1))!
+                    key,
+                    try host.makeIssuerCertificate(
+                        trustDomain: bundle.trustDomain, signedBy: root, at: now, serial: 1))!
             ]
         }
         keys[0].append(OrderDecryptionKey(signer, certificate)!)

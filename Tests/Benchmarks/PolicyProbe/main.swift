@@ -133,7 +133,7 @@ func decide(_ policy: CompiledPolicy, _ shape: Shape, rules: Int, count: Int) ->
         let index = Int(state >> 33) % rules
         return shape.question(number % 2 == 0 ? index : rules + index)
     }
-    let time = PolicyClockReadings(Signer.now)
+    let time = WallAndSteadyTime(Signer.now)
     var times = [UInt64](repeating: 0, count: count)
     for number in 0..<count {
         let question = questions[number & 4095]

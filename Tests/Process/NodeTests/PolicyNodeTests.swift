@@ -74,7 +74,7 @@ struct PolicyNodeTests {
             let message = try NodeMessage(canonical: frame)
             switch message {
             case .policy(.request(_, let offset)):
-                let part = PolicyPart(
+                let part = PolicyChunk(
                     head: head, offset: offset, total: UInt32(bytes.count),
                     bytes: Array(bytes.dropFirst(Int(offset)).prefix(Limits.policyPartBytesMaximum)))
                 client.send(frame: ClientMessage.policy(.part(part)).encoded())

@@ -17,11 +17,12 @@ struct RelayServerTests {
     private let topic = TopicID([UInt8](repeating: 2, count: 16))!
     private let key = [UInt8](repeating: 3, count: 32)
 
-    private func flight() throws -> FirstFlight {
+    private func flight() throws -> InitialHandshakePacket {
         let preamble = HandshakePreamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: domain, topic: topic)
-        return try FirstFlight(
-            parsing: FirstFlight.encode(preamble, message: [UInt8](repeating: 4, count: 48), key: key))
+        return try InitialHandshakePacket(
+            parsing: InitialHandshakePacket.encode(
+                preamble, message: [UInt8](repeating: 4, count: 48), key: key))
     }
 
     @Test(
@@ -36,7 +37,7 @@ struct RelayServerTests {
                 tell: { message, _ in
                     if case .waits = message { told[told.count - 1] = true }
                 })
-            let callee = RelayedCallee(
+            let callee = RelayedCalleeIdentifiers(
                 topic: topic, tagKey: key, instance: InstanceID([UInt8](repeating: 5, count: 16))!)
             desk.registerCallees([callee], replacingAll: true, of: TopicTable.Neighbour(number: 1))
             for number in 0..<4 {

@@ -56,7 +56,7 @@ func linkPermit(_ gate: DecisionEpochCounter = DecisionEpochCounter()) throws ->
     let web = try WorkloadName(namespace: "default", name: "web")
     return try #require(
         Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
-            .permit(for: .allow("a test")))
+            .makeFlowPermit(for: .allow("a test")))
 }
 
 /// The events that a link reported, in order.
@@ -159,7 +159,7 @@ final class LinkPair: @unchecked Sendable {
         let local = isLocal ? Socket.makeConnected(to: path, isBlocking: false) : nil
         self.address = address
         listener = LinkListener(socket)
-        let target = DialTarget(
+        let target = PeerDialTarget(
             endpoints: endpoints(address.port), staticKey: callee.staticKey.publicKey,
             workload: try WorkloadName(namespace: "default", name: name),
             topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: 1...1)

@@ -20,7 +20,7 @@ struct PeerLinkLoadTests {
         try pair.run {
             for (id, size) in zip(ids, sizes) {
                 _ = pair.caller.write(ByteBuffer(repeating: 1, count: size), on: id)
-                pair.caller.finishStream(id)
+                pair.caller.finishSending(on: id)
             }
         }
         try pair.until("the shorter one") { far[1].hasEnded }
@@ -156,7 +156,7 @@ struct PeerLinkLoadTests {
                     link.resetStream(id, .workloadReset)
                     script.resetBy = end
                 case 1, 2:
-                    link.finishStream(id)
+                    link.finishSending(on: id)
                     script.isFinished[end] = true
                 default:
                     _ = link.write(ByteBuffer(repeating: byte, count: size), on: id)
@@ -167,7 +167,7 @@ struct PeerLinkLoadTests {
         try pair.run {
             for (script, id) in zip(scripts, ids) where script.resetBy == nil {
                 for end in 0...1 where !script.isFinished[end] {
-                    (end == 0 ? pair.caller : pair.callee)?.finishStream(id)
+                    (end == 0 ? pair.caller : pair.callee)?.finishSending(on: id)
                 }
             }
         }

@@ -55,7 +55,7 @@ struct PeerLinkTests {
         let socket = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(socket) }
         var milliseconds: Int32 = 1_000
-        let option = LinkSocket.retransmissionMaximum
+        let option = SessionSocket.retransmissionMaximum
         let size = socklen_t(MemoryLayout<Int32>.size)
         return setsockopt(socket, Int32(IPPROTO_TCP), option, &milliseconds, size) == 0
     }()
@@ -70,7 +70,7 @@ struct PeerLinkTests {
             for link in [pair.caller, pair.callee] {
                 var milliseconds: Int32 = 0
                 var size = socklen_t(MemoryLayout<Int32>.size)
-                let option = LinkSocket.retransmissionMaximum
+                let option = SessionSocket.retransmissionMaximum
                 let socket = try #require(link?.socket?.descriptor)
                 #expect(getsockopt(socket, Int32(IPPROTO_TCP), option, &milliseconds, &size) == 0)
                 #expect(milliseconds == Int32(Limits.retransmissionDuration.milliseconds))
@@ -126,14 +126,14 @@ struct PeerLinkTests {
         try pair.run {
             pair.caller.send(.calls(.ports([80])))
             #expect(pair.caller.write(ByteBuffer(string: "ping"), on: id))
-            pair.caller.finishStream(id)
+            pair.caller.finishSending(on: id)
         }
         try pair.until("the request") { far.bytes == Array("ping".utf8) && far.hasEnded }
         try pair.run {
             #expect(pair.calleeNotes.frames == [.calls(.ports([80]))])
             pair.callee?.send(.accepted(id))
             _ = pair.callee?.write(ByteBuffer(string: "pong"), on: id)
-            pair.callee?.finishStream(id)
+            pair.callee?.finishSending(on: id)
         }
         try pair.until("the answer") { near.bytes == Array("pong".utf8) && near.hasEnded }
         try pair.run {
@@ -161,7 +161,7 @@ struct PeerLinkTests {
         try pair.run {
             for (id, payload) in zip(ids, payloads) {
                 _ = pair.caller.write(payload, on: id)
-                pair.caller.finishStream(id)
+                pair.caller.finishSending(on: id)
             }
         }
         try pair.until("all streams") { far.allSatisfy(\.hasEnded) }
@@ -300,7 +300,7 @@ struct PeerLinkTests {
         try pair.run {
             _ = pair.caller.write(ByteBuffer(repeating: 1, count: 200_000), on: id)
             pair.caller.renewCredential(renewed)
-            pair.caller.finishStream(id)
+            pair.caller.finishSending(on: id)
         }
         try pair.until("renewed") { pair.calleeNotes.renewed.map(\.certificate.serial) == [77] }
         try pair.until("all bytes") { far.hasEnded && far.bytes.count == 200_000 }

@@ -9,11 +9,12 @@ import UserSpaceStackAttack
 
 let arguments = Array(CommandLine.arguments.dropFirst())
 switch arguments.first {
-case UserSpaceStackProcess.subcommand: exit(UserSpaceStackProcess.run(Array(arguments.dropFirst())))
+case UserSpaceStackMain.subcommand: exit(UserSpaceStackMain.run(Array(arguments.dropFirst())))
 case "attack" where arguments.count == 4:
     let sidecar = getppid()
     if arguments[1] != "none" {
-        guard UserSpaceStackProcess.enterSandbox(createsListener: arguments[2] == "slirp") != nil else {
+        guard UserSpaceStackMain.enterSandboxExceptSeccomp(createsListener: arguments[2] == "slirp") != nil
+        else {
             exit(1)
         }
     }

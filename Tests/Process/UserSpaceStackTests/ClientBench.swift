@@ -11,17 +11,17 @@ import Workloads
 /// A client on an event loop of its own, on a world's TAP, and what its delegate heard.
 final class ClientBench {
     enum Event: Sendable {
-        case asked(StackConnectionID, to: Endpoint)
-        case opened(CInt, StackConnectionID)
+        case asked(UserSpaceStackConnectionID, to: Endpoint)
+        case opened(CInt, UserSpaceStackConnectionID)
         case received([UInt8], from: Endpoint, to: Endpoint)
-        case egress(EgressReport)
+        case egress(EgressFlowReport)
         case ended(String)
     }
 
     let world: World
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let heard: NIOLoopBound<Heard>
-    private let client: NIOLoopBound<StackClient>
+    private let client: NIOLoopBound<UserSpaceStackClient>
     private let starter: StackSpawner
 
     init(executable: String = World.probe, stallMicroseconds: UInt32 = 0) throws {
@@ -33,8 +33,8 @@ final class ClientBench {
         self.starter = starter
         (heard, client) = try loop.submit {
             let heard = Heard()
-            let client = StackClient(
-                StackClient.Settings(
+            let client = UserSpaceStackClient(
+                UserSpaceStackClient.Settings(
                     tap: tap, own: UserSpaceStackTests.own, datapath: .slirp, starter: starter),
                 events: try SocketEventDispatcher(eventLoop: loop), delegate: heard)
             client.start()
@@ -47,7 +47,7 @@ final class ClientBench {
         try? group.syncShutdownGracefully()
     }
 
-    func perform(_ action: @escaping @Sendable (StackClient) -> Void) {
+    func perform(_ action: @escaping @Sendable (UserSpaceStackClient) -> Void) {
         let client = client
         try? group.next().submit { action(client.value) }.wait()
     }
@@ -79,18 +79,23 @@ final class ClientBench {
 
         func take() -> Event? { events.isEmpty ? nil : events.removeFirst() }
 
-        func stack(_ stack: StackClient, asks id: StackConnectionID, from: Endpoint, to: Endpoint) {
+        func stack(
+            _ stack: UserSpaceStackClient, asks id: UserSpaceStackConnectionID, from: Endpoint, to: Endpoint
+        ) {
             events.append(.asked(id, to: to))
         }
         func stack(
-            _ stack: StackClient, opened flow: CInt, for id: StackConnectionID, from: Endpoint, to: Endpoint
+            _ stack: UserSpaceStackClient, opened flow: CInt, for id: UserSpaceStackConnectionID,
+            from: Endpoint, to: Endpoint
         ) { events.append(.opened(flow, id)) }
-        func stack(_ stack: StackClient, received datagram: [UInt8], from: Endpoint, to: Endpoint) {
+        func stack(_ stack: UserSpaceStackClient, received datagram: [UInt8], from: Endpoint, to: Endpoint) {
             events.append(.received(datagram, from: from, to: to))
         }
-        func stack(_ stack: StackClient, reports egress: EgressReport) { events.append(.egress(egress)) }
-        func stack(_ stack: StackClient, ended id: StackConnectionID, isClean: Bool) {}
-        func stack(_ stack: StackClient, counts counters: StackCounters) {}
-        func stack(_ stack: StackClient, ended reason: String) { events.append(.ended(reason)) }
+        func stack(_ stack: UserSpaceStackClient, reports egress: EgressFlowReport) {
+            events.append(.egress(egress))
+        }
+        func stack(_ stack: UserSpaceStackClient, ended id: UserSpaceStackConnectionID, isClean: Bool) {}
+        func stack(_ stack: UserSpaceStackClient, counts counters: UserSpaceStackFrameCounters) {}
+        func stack(_ stack: UserSpaceStackClient, ended reason: String) { events.append(.ended(reason)) }
     }
 }

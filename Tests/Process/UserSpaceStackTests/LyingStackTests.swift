@@ -9,7 +9,7 @@ import Testing
     .enabled(if: World.isPermitted, "needs user namespaces"))
 struct LyingStackTests {
     private func begin(
-        _ lie: String, _ prepare: @escaping @Sendable (StackClient) -> Void = { _ in }
+        _ lie: String, _ prepare: @escaping @Sendable (UserSpaceStackClient) -> Void = { _ in }
     ) throws -> (bench: ClientBench, path: String) {
         let path = World.temporaryDirectory() + "/" + lie
         symlink(World.directory + "/liar.py", path)

@@ -9,12 +9,13 @@ import Testing
 struct QueueTests {
     /// A channel that expectations can change.
     private final class Sender {
-        var channel: StackChannel
+        var channel: UserSpaceStackChannel
 
-        init(_ channel: StackChannel) { self.channel = channel }
+        init(_ channel: UserSpaceStackChannel) { self.channel = channel }
 
         func send(_ bytes: [UInt8], flow: Int32 = -1, leaving reserve: Int = 0) -> Bool {
-            channel.send(StackChannel.Packet(bytes: bytes, flow: flow), reservingSlots: reserve)
+            channel.sendOrQueue(
+                UserSpaceStackChannel.OutgoingPacket(bytes: bytes, flow: flow), keepingSlotsFree: reserve)
         }
     }
 
@@ -23,7 +24,7 @@ struct QueueTests {
         var ends: [Int32] = [-1, -1]
         let kind = Int32(SOCK_SEQPACKET.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
         #expect(socketpair(AF_UNIX, kind, 0, &ends) == 0)
-        return (Sender(StackChannel(descriptor: ends[0])), ends[1])
+        return (Sender(UserSpaceStackChannel(descriptor: ends[0])), ends[1])
     }
 
     /// Fills the socket, so that what follows is queued.
@@ -46,10 +47,10 @@ struct QueueTests {
             #expect(sender.send([UInt8(truncatingIfNeeded: number)]))
         }
         #expect(!sender.send([0]))
-        var reader = StackChannel(descriptor: other)
+        var reader = UserSpaceStackChannel(descriptor: other)
         var heard: [Int] = []
         while heard.count < sent + Limits.stackQueueMaximum - 1 {
-            sender.channel.flush()
+            sender.channel.sendQueuedPackets()
             guard case .message(let bytes, _) = reader.receive() else { break }
             if bytes.count == 1 { heard.append(Int(bytes[bytes.startIndex])) } else { heard.append(-1) }
         }
@@ -93,7 +94,7 @@ struct QueueTests {
         let first = open("/dev/null", O_RDONLY)
         #expect(sender.send([1], flow: first))
         #expect(fcntl(first, F_GETFD) < 0)
-        var reader = StackChannel(descriptor: other)
+        var reader = UserSpaceStackChannel(descriptor: other)
         guard case .message(_, let received) = reader.receive() else {
             Issue.record("nothing came")
             return

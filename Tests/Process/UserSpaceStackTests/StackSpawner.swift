@@ -6,7 +6,7 @@ import Transport
 import Workloads
 
 /// Starts the stack's process for a client, as the launcher does for a sidecar.
-final class StackSpawner: StackStarter, Sendable {
+final class StackSpawner: UserSpaceStackProcessControl, Sendable {
     private let executable: String
     private let tap: Int32
     private let stallMicroseconds: UInt32
@@ -21,7 +21,7 @@ final class StackSpawner: StackStarter, Sendable {
 
     deinit { killStackProcess() }
 
-    func startStack(channel: CInt) throws(SystemError) {
+    func startStackProcess(channel: CInt) throws(SystemError) {
         killStackProcess()
         let words = [
             executable, StackProcessConstants.subcommand, "slirp", UserSpaceStackTests.own.description,

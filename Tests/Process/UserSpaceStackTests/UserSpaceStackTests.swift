@@ -411,7 +411,7 @@ struct UserSpaceStackTests {
     }
 }
 
-extension EgressReport.Event {
+extension EgressFlowReport.Event {
     /// True for an end; nil otherwise.
     fileprivate var isClosed: Bool? {
         if case .closed = self { true } else { nil }

@@ -48,10 +48,10 @@ private struct SealedDomain {
         -> [OrderDecryptionKey]
     {
         let pair = Self.pair(of: host)
-        let entry = HostRegistry.Host(
+        let entry = HostRegistry.RegisteredHost(
             name: host, key: pair.publicKey, names: [try Self.pattern(names)], joined: JournalTests.begin)
-        let issuer = try entry.issuerCertificate(
-            of: bundle.trustDomain, by: signer ?? root, at: JournalTests.begin, serial: 1)
+        let issuer = try entry.makeIssuerCertificate(
+            trustDomain: bundle.trustDomain, signedBy: signer ?? root, at: JournalTests.begin, serial: 1)
         return [try #require(OrderDecryptionKey(pair, issuer))]
     }
 

@@ -99,7 +99,7 @@ import Workloads
             try [shop, billing].flatMap { index in
                 let flow = try #require(world.sidecars[index].flows.keys.first)
                 return ["orders.new", "orders.secret"].map {
-                    world.sidecars[index].core.authorizeMessage(
+                    world.sidecars[index].core.authorizePubSubMessage(
                         channel: Array($0.utf8), on: flow, at: world.now
                     )
                     .isAllowed

@@ -85,7 +85,7 @@ import Workloads
         let second = world.launch(Self.configuration("kv"))
         var third = world.launch(Self.configuration("kv"))
         // Room for the current replicas, and for two former ones.
-        world.sidecars[second].core.setReplicaLimits(connected: 2, announced: 4)
+        world.sidecars[second].core.setReplicaLimits(maxConnected: 2, maxAnnounced: 4)
         for _ in 0..<30 {
             world.run(for: .seconds(3))
             world.reset(third)
@@ -108,7 +108,7 @@ import Workloads
     func places() {
         let world = World(seed: 4)
         let sidecars = (0..<5).map { _ in world.launch(Self.configuration("kv")) }
-        world.sidecars[0].core.setReplicaLimits(connected: 3, announced: 8)
+        world.sidecars[0].core.setReplicaLimits(maxConnected: 3, maxAnnounced: 8)
         world.run(for: .seconds(5))
         let others = Self.others(world, sidecars, than: 0)
         let reached = world.sidecars[0].replicas

@@ -307,7 +307,7 @@ extension World {
 
     // MARK: Links
 
-    private func dial(_ link: LinkID, _ target: DialTarget, from index: Int) {
+    private func dial(_ link: LinkID, _ target: PeerDialTarget, from index: Int) {
         let callee = sidecars.firstIndex {
             !$0.isDead && $0.answers(to: target.staticKey, at: now.wall)
         }

@@ -19,7 +19,7 @@ extension Samples {
         try add("guest-token", [token], write: { $0.encoded }, read: JoinToken.init(parsing:))
         let request = IssuerCertificateRequest(host: "pod", issuerKey: given.issuerKey.publicKey)
         let issuer = try register.tokens[0].guestCertificateContents(
-            request, to: "a", serial: 1, at: given.time
+            for: request, domain: "a", serial: 1, at: given.time
         ).signed(
             by: given.issuerKey)
         try add("guest-certificate", [issuer], write: { $0.encoded }, read: Certificate.init(canonical:))
@@ -56,12 +56,12 @@ extension Samples {
             read: GuestTokenStore.init(canonical:))
         let trustRequest = IssuerCertificateRequest(host: "pod", issuerKey: given.issuerKey.publicKey).signed(
             by: given.issuerKey)
-        let request = try GuestRequest(
-            canonical: GuestRequest.encoded(trustRequest, at: given.time, signedBy: key))
-        try add("guest-request", [request], write: { $0.encoded }, read: GuestRequest.init(canonical:))
+        let request = try GuestJoinRequest(
+            canonical: GuestJoinRequest.encoded(trustRequest, at: given.time, signedBy: key))
+        try add("guest-request", [request], write: { $0.encoded }, read: GuestJoinRequest.init(canonical:))
         try add(
-            "guest-answer", [GuestAnswer(.refused("a"), isFinal: true)], write: { $0.encoded() },
-            read: GuestAnswer.init(canonical:))
+            "guest-answer", [GuestJoinResponse(.refused("a"), isFinal: true)], write: { $0.encoded() },
+            read: GuestJoinResponse.init(canonical:))
         var guest = known
         guest.instances = [
             .init(try WorkloadName(namespace: "shop", name: "web"), id: InstanceID(token.recordID)!)

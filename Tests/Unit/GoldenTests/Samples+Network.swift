@@ -15,7 +15,7 @@ extension Samples {
     mutating func addNodeMessages() throws {
         let given = given
         let number = CallbackID(filled(1, 16))!
-        let route = RoutedCallbackRequest(
+        let route = ForwardedCallbackRequest(
             number: number, callee: given.instance, issuerKeyID: filled(2, 16), sealed: [3], hops: 1)
         let registration = NodeRegistration(
             announcements: [[1]], leaf: [2], issuer: [3], tombstone: [4], instanceDirectory: "/run/i",
@@ -30,7 +30,8 @@ extension Samples {
         let reach: [ReachabilityMessage] = [
             .request(route), .requested(sealed: [1], issuerKeyID: filled(2, 16), endpoints: [given.endpoint]),
             .relayMe(
-                [RelayedCallee(topic: given.topic, tagKey: filled(1), instance: given.instance)], isAll: true),
+                [RelayedCalleeIdentifiers(topic: given.topic, tagKey: filled(1), instance: given.instance)],
+                isAll: true),
             .relays(true), .waits(number, for: given.instance), .fetch(number, at: [given.endpoint]),
             .detours([given.relay], isOpen: true),
         ]
@@ -132,14 +133,14 @@ extension Samples {
             by: \.hosts,
             write: { $0.encoded() }, read: KnownHosts.init(canonical:))
         let memories = bareAndFull(
-            SavedInstanceRecord(
+            ExitedInstanceRecord(
                 given.instance, .init(incarnation: 1, until: given.now.monotonic), at: given.now)
         ) {
             $0.tombstone = .init(bytes: [1], leaf: [2], issuer: [3])
         }
         try add(
             "saved-memory", memories, write: { $0.encoded() },
-            read: { try SavedInstanceRecord.decodeList($0).memories.first })
+            read: { try ExitedInstanceRecord.decodeList($0).memories.first })
         let addresses = bareAndFull(VirtualAddressTable(domain: given.bundle.id, own: given.web)) {
             _ = $0.assignAddress(to: given.database)
             _ = $0.assignAddress(to: given.database, version: VersionPrefix("1")!)
@@ -170,13 +171,13 @@ extension Samples {
             write: { $0.sealed(under: given.discoveryKey, salt: filled(1, LANAnnouncement.saltBytes)) },
             read: { LANAnnouncement(opening: $0, under: given.discoveryKey) })
         let proofs = bareAndFull(PeerIdentityProof(given.credential, versions: 1...2)) {
-            $0.ciphers = RecordCiphers(rawValue: 1)
+            $0.ciphers = OptionalRecordCiphers(rawValue: 1)
             $0.encapsulation = [2]
             $0.statements = [[3]]
             $0.time = given.time
         }
         try add("peer-proof", proofs, by: \.time, write: \.encoded, read: PeerIdentityProof.init(parsing:))
-        let verdicts = bareAndFull(PortVerdicts(head: given.head, decisionEpoch: 1, ports: [])) {
+        let verdicts = bareAndFull(PortAccessDecisions(head: given.head, decisionEpoch: 1, ports: [])) {
             $0.ports = bareAndFull(.init(port: ServicePort(80, .tcp), verdict: .allow, rule: "r")) {
                 $0.isStarting = true
             }

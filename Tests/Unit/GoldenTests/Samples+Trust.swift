@@ -98,7 +98,7 @@ extension Samples {
             .certificate([2]), .refused("no"),
         ]
         try add("host-reply", replies)
-        let host = HostRegistry.Host(
+        let host = HostRegistry.RegisteredHost(
             name: "b", key: given.issuerKey.publicKey, names: [.everything], joined: given.time)
         let hosts = bareAndFull(host) {
             $0.mayOperate = true
@@ -130,8 +130,9 @@ extension Samples {
                     isShared: true)
             ])
         try add(
-            "host-restoration", [HostRestorationRecord(at: given.time, signedBy: given.issuerKey)],
-            write: \.encoded, read: { HostRestorationRecord(canonical: $0, of: given.issuerKey.publicKey) })
+            "host-restoration", [HostRestoredFromBackupRecord(at: given.time, signedBy: given.issuerKey)],
+            write: \.encoded,
+            read: { HostRestoredFromBackupRecord(canonical: $0, of: given.issuerKey.publicKey) })
     }
 
     mutating func addPolicies() throws {
@@ -163,7 +164,7 @@ extension Samples {
             $0.settles = [given.head]
             $0.splits = [TrafficSplit(given.web, [.init("1", 90), .init("2", 10)], since: given.time)]
             $0.discovery = .internet
-            $0.ledger = PolicyMergeLedger(epoch: 4, rulesSince: given.time)
+            $0.ledger = ConcurrentPolicyMergeLedger(epoch: 4, rulesSince: given.time)
             $0.ledger?.turns = [
                 filled(1, 16): .init(count: 2, until: nil),
                 filled(2, 16): .init(count: 3, until: given.later),
@@ -190,7 +191,7 @@ extension Samples {
             read: { try FreshnessBeacon(canonical: $0).issuedAt })
         let messages: [PolicyMessage] = [
             .head(given.head), .request(given.head, offset: 1),
-            .part(PolicyPart(head: given.head, offset: 1, total: 3, bytes: [4, 5])), .beacon([1]),
+            .part(PolicyChunk(head: given.head, offset: 1, total: 3, bytes: [4, 5])), .beacon([1]),
             .unknown(kind: 999),
         ]
         try add("policy-message", messages, item: \.item, read: PolicyMessage.init)

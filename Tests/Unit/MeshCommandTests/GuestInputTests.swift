@@ -163,6 +163,8 @@ struct GuestInputTests {
             "--name web --serve 8080 --accept a --call db --publish 127.0.0.2:5432:db:5432 --records required"
         )
         #expect(try WorkloadConfiguration(canonical: made.encoded()) == made)
-        #expect(PolicyQuery.forOutsideClients(made.publish[0], of: made, PolicySubject(made.workload)) == nil)
+        #expect(
+            PolicyQuery.forOutsideClients(
+                at: made.publish[0], of: made, ownSubject: PolicySubject(made.workload)) == nil)
     }
 }

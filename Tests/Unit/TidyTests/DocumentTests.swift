@@ -149,7 +149,7 @@ struct DocumentTests {
 
     @Test("the reference lists exactly the routes of the admin socket")
     func adminRoutes() throws {
-        let code: String = try #require(SourceTree.text(of: "Sources/Sidecar/Admin/AdminRoute.swift"))
+        let code: String = try #require(SourceTree.text(of: "Sources/Sidecar/Admin/AdminSocketRoute.swift"))
         let page: String = try #require(SourceTree.text(of: "docs/reference/admin-socket.md"))
         let routes: [Substring] = code.matches(of: /case \w+ = "([^"]+)"/).map(\.output.1)
         let rows: [Substring] = page.matches(of: /\n\| `([A-Z]+ \/[^`]*)` \|/).map(\.output.1)

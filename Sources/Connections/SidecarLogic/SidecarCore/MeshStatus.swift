@@ -11,7 +11,7 @@ package struct MeshStatus {
         package var link: LinkID
         package var state: String
         package var flows: Int
-        package var path = SessionConnectionPath.direct
+        package var path = SessionConnectionKind.direct
         package var obstacle: String?
     }
 
@@ -23,7 +23,7 @@ package struct MeshStatus {
         /// The host name from the issuer's certificate.
         package var host: String?
         package var zone: Zone?
-        package var locality: Locality
+        package var locality: InstanceProximity
         /// The time to accept and respond, or nil before the first response.
         package var latency: MonotonicTime.Duration?
         package var open: Int
@@ -40,14 +40,14 @@ package struct MeshStatus {
         package var target: WorkloadName
         package var address: IPAddress
         package var state: String
-        package var verdicts: [PortVerdicts.Port]
+        package var verdicts: [PortAccessDecisions.Port]
     }
 
     /// The signed policy in force.
     package struct Policy {
         package var head: PolicyEpochAndHash
         /// The policy's mode, or nil before the first policy has arrived.
-        package var mode: PolicyDocument.Mode?
+        package var mode: PolicyDocument.EnforcementMode?
         package var ruleCount: Int
         /// Whether two policies with the same epoch (version counter) conflict. The sidecar then accepts only a policy that
         /// supersedes both.
@@ -73,7 +73,7 @@ extension SidecarCore {
         MeshStatus(
             peers: links.keys.sorted().compactMap(peerStatus),
             calls: callees.keys.sorted().filter {
-                !isOwnReplicatedWorkload($0) || hasReceivedPortVerdicts($0)
+                !isOwnWorkloadWithInstanceAddresses($0) || hasPortVerdictsFromAnyInstance(of: $0)
             }.map(
                 calleeStatus),
             flowCount: flows.count, policy: policyStatus)
@@ -125,7 +125,7 @@ extension SidecarCore {
     func calleeStatus(_ name: WorkloadName) -> MeshStatus.CalleeStatus {
         let callee = callees[name]
         let state: String =
-            if hasReceivedPortVerdicts(name) {
+            if hasPortVerdictsFromAnyInstance(of: name) {
                 "connected"
             } else if callee.map({ !$0.sessions.isEmpty || $0.providers.values.contains { $0.link != nil } })
                 == true
@@ -139,7 +139,7 @@ extension SidecarCore {
         return .init(
             instances: connectedInstanceStatuses(of: name),
             target: name, address: IPAddress(v4: callee?.address ?? 0), state: state,
-            verdicts: mergedPortVerdicts(of: name))
+            verdicts: mostPermissivePortVerdicts(of: name))
     }
 
     /// Returns a record with current byte counts for each live flow, oldest first.

@@ -12,13 +12,13 @@ extension SidecarCore {
         previousStaticKey = self.credential?.staticKey
         self.credential = credential
         renewalProblem = nil
-        adoptMinimumPolicy(of: credential, isFirst: isFirst)
-        updateEgressForRevocation()
+        adoptPolicyRequiredByCertificate(credential, isFirstCertificate: isFirst)
+        closeOrReopenEgressOnRevocation()
         scheduleCertificateTimers()
         if isOtherBundle { closeUntrustedSessions() }
         if isFirst {
             initializeAddresses(in: credential.bundle.id)
-            setUpCallees()
+            setUpCalleeAddressesAndListeners()
             if configuration.hasState {
                 effects.append(.listen(ranges.own.stateEndpoint.address, VirtualAddressRange.statePort))
             }
@@ -27,15 +27,15 @@ extension SidecarCore {
         }
         for name in callees.keys.sorted() { subscribeToCallee(name) }
         subscribeToReplicas()
-        updateChannelTopics()
+        updateSubscriberDiscoveryTopics()
         // Resubscribe after a trust bundle change, because hosts may have announced workloads under root certificates that
         // weren't known before.
         if isOtherBundle, !isFirst { resubscribeToAllTopics() }
         reauthorizeFlows()
         registerWithNode()
-        sendAllVerdicts()
-        for id in links.keys.sorted() { sendPolicyHeads(on: id) }
-        for name in callees.keys.sorted() { connectToCallee(name) }
+        sendPortVerdictsToAllCallers()
+        for id in links.keys.sorted() { sendPolicyVersions(on: id) }
+        for name in callees.keys.sorted() { connectToCalleeInstances(of: name) }
     }
 
     private mutating func initializeAddresses(in domain: TrustDomainID) {
@@ -46,7 +46,7 @@ extension SidecarCore {
             addresses = restoredAddresses
         } else {
             addresses = VirtualAddressTable(domain: domain, own: configuration.workload, range: ranges.own)
-            persistAddresses()
+            persistVirtualAddressTable()
         }
         addresses?.alias = ranges.alias
         assignInstanceAddress(in: domain)
@@ -54,11 +54,11 @@ extension SidecarCore {
 
     // MARK: Announcing
 
-    mutating func announceEndpoints(_ places: OwnEndpoints) {
+    mutating func updateAndAnnounceOwnEndpoints(_ places: OwnReachableEndpoints) {
         let isElsewhere = !self.endpoints.addresses.isEmpty && self.endpoints.addresses != places.addresses
         self.endpoints = places
         registerWithNode()
-        if isElsewhere { handleHostAddressChange() }
+        if isElsewhere { handleOwnAddressChange() }
     }
 
     /// Registers this instance's certificates and announcements with the node, along with a signed withdrawal (tombstone) for the
@@ -103,12 +103,12 @@ extension SidecarCore {
             timeToLive: min(Limits.announcementLife, left),
             endpoints: Array(endpoints.all.prefix(Limits.announcementEndpointsMaximum)),
             versions: Limits.wireVersions)
-        announcement.set(relays: endpoints.relays)
+        announcement.markRelayEndpoints(endpoints.relays)
         if topic == TopicName.channelsTopic(forNamespace: configuration.workload.namespace) {
             announcement.setSubscriptionDigests(for: configuration.subscribes, key: credential.discoveryKey)
         }
         if topic == TopicName.serviceTopic(for: configuration.workload) {
-            announcement.set(tag: statement?.tag)
+            announcement.setInstanceAddressTag(statement?.tag)
         }
         announcement.set(zone: endpoints.zone)
         // If the announcement is too large, drop the zone first. Then, if it has an instance tag, drop endpoints from the end.
@@ -118,7 +118,7 @@ extension SidecarCore {
                     announcement.set(zone: nil)
                 } else if announcement.tag != nil, announcement.endpoints.count > 1 {
                     announcement.endpoints.removeLast()
-                    announcement.set(relays: endpoints.relays)
+                    announcement.markRelayEndpoints(endpoints.relays)
                 } else {
                     log(.error, "cannot announce this instance: \(error)")
                     return nil
@@ -132,7 +132,7 @@ extension SidecarCore {
         guard isWithheld == isReady, !isDraining else { return }
         isWithheld = !isReady
         registerWithNode()
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     // MARK: Shutdown
@@ -144,8 +144,8 @@ extension SidecarCore {
                 effects.append(.answer(query, .serverFailure))
             }
         }
-        for id in flows.keys.sorted() { cutFlow(id, .shutdown, notifyPeer: true) }
-        recordRepeatedRefusals()
+        for id in flows.keys.sorted() { cutFlow(id, reason: .shutdown, notifyPeer: true) }
+        emitRepeatedRefusalCounts()
         if !isDraining { withdrawAnnouncements() }
         isStopping = true
         for name in callees.keys.sorted() { refreshListeners(of: name) }

@@ -21,7 +21,7 @@ extension SidecarCore {
     package enum BalancingInput: Sendable {
         case state(BalancerState)
         case upstreamRequested(FlowHandle, connection: FlowHandle, preferred: LinkID?)
-        case summary(RequestSummary, route: Int)
+        case summary(InstanceRequestStatistics, route: Int)
         case requestExpired(connection: FlowHandle, request: String, reason: String)
     }
 
@@ -37,11 +37,11 @@ extension SidecarCore {
     struct HTTPBalancingState {
         fileprivate var state: BalancerState = .unavailable
         var connections: [FlowHandle: Flow] = [:]
-        fileprivate var routes: [RouteKey: (number: Int, route: RequestRoutingTable)] = [:]
+        fileprivate var routes: [BalancedRouteKey: (number: Int, route: RequestRoutingTable)] = [:]
         fileprivate var lastRoute: Int = 0
     }
 
-    fileprivate struct RouteKey: Hashable {
+    fileprivate struct BalancedRouteKey: Hashable {
         let workload: WorkloadName
         let port: ServicePort
         let subset: InstanceSubset?
@@ -72,13 +72,15 @@ extension SidecarCore {
     }
 
     /// Returns the balanced connection that the upstream flow `id` serves, or nil if the flow isn't an upstream.
-    package mutating func balancedConnection(of id: FlowHandle) -> FlowHandle? { flows[id]?.route.connection }
+    package mutating func balancedConnection(servedByUpstream id: FlowHandle) -> FlowHandle? {
+        flows[id]?.route.connection
+    }
 
     /// Diverts a flow that is about to start on `link` to the HTTP process, if its requests can be balanced. Returns whether the
     /// flow was handed over or queued until the process starts.
-    mutating func divertToBalancer(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
+    mutating func divertFlowToHTTPBalancer(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
-            let verdict = portVerdict(flow.port, on: link), verdict.http != nil,
+            let verdict = reportedPortVerdict(for: flow.port, onSession: link), verdict.http != nil,
             !verdict.balancesByConnection,
             verdict.verdict == .allow, flow.publication.map({ $0.header == .none }) ?? true, !isDraining
         else { return false }
@@ -88,14 +90,14 @@ extension SidecarCore {
             callees[flow.workload]?.waiting.append(id)
             return true
         }
-        let key = RouteKey(flow)
+        let key = BalancedRouteKey(flow)
         if balancing.routes[key] == nil {
             balancing.lastRoute += 1
             balancing.routes[key] = (
-                balancing.lastRoute, RequestRoutingTable(point: nextTrafficSplitPoint(of: flow.workload))
+                balancing.lastRoute, RequestRoutingTable(point: nextTrafficSplitSelector(of: flow.workload))
             )
         }
-        updateRoute(key)
+        sendRouteToBalancerIfChanged(key)
         guard let entry = balancing.routes[key], !entry.route.instances.isEmpty else { return false }
         timers.remove(.wait(id))
         flows[id] = nil
@@ -106,7 +108,7 @@ extension SidecarCore {
 
     /// Lets the flows that are waiting for the HTTP process to start continue without that process. Called after the program has
     /// exited, because the launcher then starts no more processes.
-    mutating func stopAwaitingBalancer() {
+    mutating func releaseFlowsAwaitingHTTPBalancer() {
         if balancing.state == .starting { handleBalancingInput(.state(.unavailable)) }
     }
 
@@ -119,7 +121,7 @@ extension SidecarCore {
         flow.route = FlowRoutingInfo(subset: flow.route.subset, connection: connection, preferred: preferred)
         // Fail the request immediately if the callee has no session and none is expected. A new connection would be refused too.
         guard
-            !sessions(of: flow.workload, in: flow.route.subset).isEmpty
+            !calleeSessionIDs(of: flow.workload, in: flow.route.subset).isEmpty
                 || isPortBeingReplaced(flow, of: callee)
         else {
             return effects.append(.cut(id, .unreachable))
@@ -129,17 +131,19 @@ extension SidecarCore {
 
     /// Returns the peer connection to the callee instance that the HTTP process has chosen, or nil if that instance can't take
     /// the flow.
-    mutating func preferredInstanceLink(of flow: Flow) -> LinkID? {
+    mutating func linkChosenByHTTPBalancer(for flow: Flow) -> LinkID? {
         guard let link = flow.route.preferred, !flow.refusals.contains(link),
-            sessions(of: flow.workload, in: flow.route.subset).contains(link),
-            portAvailability(flow.port, on: link) == .open
+            calleeSessionIDs(of: flow.workload, in: flow.route.subset).contains(link),
+            instanceAvailability(forPort: flow.port, onSession: link) == .open
         else { return nil }
         return link
     }
 
     /// Closes a balanced connection if one of its upstream flows has lost its authorization, because the connection may still
     /// buffer bytes from that flow.
-    mutating func handleUpstreamClosed(of connection: FlowHandle, _ reason: CloseReason) {
+    mutating func cutConnectionIfUpstreamUnauthorized(
+        _ connection: FlowHandle, closeReason reason: CloseReason
+    ) {
         switch reason {
         case .policy, .expiry, .revocation, .untrusted, .lock, .freshness:
             cutBalancedConnection(connection, reason)
@@ -154,7 +158,7 @@ extension SidecarCore {
     // MARK: Routes
 
     /// Sends the HTTP process any routes that have changed as a result of `input`.
-    mutating func updateRoutes(after input: Input) {
+    mutating func sendChangedRoutesToBalancer(after input: Input) {
         guard !balancing.routes.isEmpty else { return }
         switch input {
         // These inputs arrive for every connection, and change no instance's availability.
@@ -163,19 +167,21 @@ extension SidecarCore {
             return
         default:
             for (key, _) in balancing.routes.sorted(by: { $0.value.number < $1.value.number }) {
-                updateRoute(key)
+                sendRouteToBalancerIfChanged(key)
             }
         }
     }
 
-    private mutating func updateRoute(_ key: RouteKey) {
+    private mutating func sendRouteToBalancerIfChanged(_ key: BalancedRouteKey) {
         guard let (number, old) = balancing.routes[key] else { return }
         var route: RequestRoutingTable = old
-        route.instances = sessions(of: key.workload, in: key.subset).compactMap {
-            routeInstance(at: $0, key.port)
+        route.instances = calleeSessionIDs(of: key.workload, in: key.subset).compactMap {
+            routingTableEntry(forLink: $0, port: key.port)
         }
         route.split = key.subset?.isVersion == true ? nil : splits[key.workload]?.split
-        if route.instances.isEmpty, !balancing.connections.values.contains(where: { RouteKey($0) == key }) {
+        if route.instances.isEmpty,
+            !balancing.connections.values.contains(where: { BalancedRouteKey($0) == key })
+        {
             balancing.routes[key] = nil
             effects.append(.balancing(.route(number, nil)))
         } else if route != old {
@@ -184,11 +190,13 @@ extension SidecarCore {
         }
     }
 
-    private mutating func routeInstance(at id: LinkID, _ port: ServicePort) -> RequestRoutingTable.Instance? {
+    private mutating func routingTableEntry(forLink id: LinkID, port: ServicePort) -> RequestRoutingTable
+        .Instance?
+    {
         let state: RequestRoutingTable.InstanceAvailability
-        switch portAvailability(port, on: id) {
+        switch instanceAvailability(forPort: port, onSession: id) {
         case nil, .denied?: return nil
-        case .down? where portVerdict(port, on: id)?.isStarting == true: return nil
+        case .down? where reportedPortVerdict(for: port, onSession: id)?.isStarting == true: return nil
         case .open?: state = .open
         case .starting?, .down?, .silent?:
             state = links[id]?.liveness.isUnresponsive == true ? .unresponsive : .closed
@@ -198,16 +206,16 @@ extension SidecarCore {
             version: links[id]?.peer?.subject.version ?? "")
     }
 
-    private mutating func recordRequestSummary(_ summary: RequestSummary, route number: Int) {
+    private mutating func recordRequestSummary(_ summary: InstanceRequestStatistics, route number: Int) {
         guard let key = balancing.routes.first(where: { $0.value.number == number })?.key,
             callees[key.workload]?.sessions.contains(summary.link) == true,
             let instance = links[summary.link]?.session?.certificate.instance
         else { return }
-        updateStatistics(of: InstancePort(instance: instance, port: key.port), key.workload) {
+        updateInstanceStatistics(of: InstancePort(instance: instance, port: key.port), callee: key.workload) {
             $0.addRequestSummary(summary, at: $1)
         }
         // Probe the peer if requests are unanswered. If the peer's host has failed, requests on open flows would otherwise wait
         // until the flows' permission (lease) expires.
-        if summary.hasUnanswered { startAwaitingPeerReply(on: summary.link) }
+        if summary.hasUnanswered { startPeerReplyTimeout(on: summary.link) }
     }
 }

@@ -18,7 +18,7 @@ import Workloads
 extension SidecarCore {
     /// An instance of another workload that subscribes to channels.
     struct Subscriber {
-        var provider: AnnouncedInstance
+        var provider: DiscoveredInstance
         /// The most recent dial, which may have finished.
         var link: LinkID?
         var flow: FlowHandle?
@@ -54,7 +54,7 @@ extension SidecarCore {
     }
 
     /// Updates topics and subscribers after a change of the configuration or of this sidecar's certificate.
-    mutating func updateChannelTopics() {
+    mutating func updateSubscriberDiscoveryTopics() {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
         for rule in configuration.publishes {
@@ -77,7 +77,7 @@ extension SidecarCore {
             }
         }
         channels.publishRules = configuration.publishes
-        for (id, subscriber) in channels.subscribers where !matchesPublishRules(subscriber.provider) {
+        for (id, subscriber) in channels.subscribers where !isSubscriberForPublishRules(subscriber.provider) {
             dropSubscriber(id)
         }
         if channels.announced != configuration.subscribes {
@@ -100,7 +100,7 @@ extension SidecarCore {
         topics.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
-    private func matchesPublishRules(_ provider: AnnouncedInstance) -> Bool {
+    private func isSubscriberForPublishRules(_ provider: DiscoveredInstance) -> Bool {
         guard let key = credential?.discoveryKey, let workload = provider.certificate.identity?.workload
         else {
             return false
@@ -108,16 +108,16 @@ extension SidecarCore {
         let rules = configuration.publishes.filter {
             $0.applies(toPeer: workload, ownWorkload: configuration.workload)
         }
-        return !rules.isEmpty && provider.announcement.maySubscribe(rules, key: key)
+        return !rules.isEmpty && provider.announcement.mightSubscribeToChannel(matching: rules, key: key)
     }
 
     /// Handles a verified announcement on a channel topic.
-    mutating func handleSubscriberAnnouncement(_ provider: AnnouncedInstance) {
+    mutating func handleSubscriberAnnouncement(_ provider: DiscoveredInstance) {
         let id = provider.announcement.instance
         let known = channels.subscribers[id]
         if let known, known.provider.announcement.supersedes(provider.announcement) { return }
-        guard matchesPublishRules(provider) else { return dropSubscriber(id) }
-        guard known != nil || makeRoomForSubscriber() else {
+        guard isSubscriberForPublishRules(provider) else { return dropSubscriber(id) }
+        guard known != nil || evictUnreachableSubscriberIfFull() else {
             channels.hasOverflowed = true
             return log(
                 .warning,
@@ -130,7 +130,7 @@ extension SidecarCore {
     }
 
     /// Evicts an unreachable subscriber if the table is full. Returns whether there is room for a new subscriber.
-    private mutating func makeRoomForSubscriber() -> Bool {
+    private mutating func evictUnreachableSubscriberIfFull() -> Bool {
         guard channels.subscribers.count >= Limits.channelListenersMaximum else { return true }
         let away = channels.subscribers.filter { $0.value.flow == nil && $0.value.failures > 0 }
         guard
@@ -153,7 +153,7 @@ extension SidecarCore {
     private mutating func dropSubscriber(_ id: InstanceID) {
         let flow = channels.subscribers.removeValue(forKey: id)?.flow
         timers.remove(.subscriberRetry(id))
-        if let flow { cutFlow(flow, .finished, notifyPeer: true) }
+        if let flow { cutFlow(flow, reason: .finished, notifyPeer: true) }
         guard channels.hasOverflowed, isNodeConnected else { return }
         channels.hasOverflowed = false
         subscribeToChannels()
@@ -179,7 +179,7 @@ extension SidecarCore {
         timers.remove(.subscriberRetry(id))
     }
 
-    private mutating func markRefused(subscriber id: InstanceID) {
+    private mutating func markChannelFlowRefused(subscriber id: InstanceID) {
         let epoch = decisionEpoch
         channels.subscribers[id]?.refusedEpoch = epoch
     }
@@ -195,7 +195,7 @@ extension SidecarCore {
         guard now.monotonic < subscriber.provider.expiry else { return dropSubscriber(id) }
         let sessions = links.keys.filter { links[$0]?.session?.certificate.instance == id }.sorted()
         if let link = sessions.first(where: { links[$0]?.isRetired == false }) ?? sessions.first {
-            return openChannelFlow(to: id, on: link)
+            return openFlowToSubscriber(to: id, on: link)
         }
         guard subscriber.link.flatMap({ links[$0] }) == nil, !isOwnCertificateExpired else { return }
         // If this instance is already being dialled as a callee, wait for that session, and retry later in case the dial fails.
@@ -206,33 +206,34 @@ extension SidecarCore {
         dial(subscriber: id, subscriber.provider)
     }
 
-    private mutating func dial(subscriber id: InstanceID, _ provider: AnnouncedInstance) {
+    private mutating func dial(subscriber id: InstanceID, _ provider: DiscoveredInstance) {
         guard let workload = provider.certificate.identity?.workload else { return }
         lastLink += 1
         let link = LinkID(number: lastLink)
-        links[link] = Link(phase: .diallingSubscriber(id), establishedAt: now.monotonic)
+        links[link] = PeerConnectionState(phase: .diallingSubscriber(id), establishedAt: now.monotonic)
         channels.subscribers[id]?.link = link
         let announcement = provider.announcement
-        var target = DialTarget(
+        var target = PeerDialTarget(
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: workload,
             topic: announcement.topic, versions: announcement.versions)
-        target.relays = relayEndpoints(for: provider, failedDials: channels.subscribers[id]?.failures ?? 0)
+        target.relays = relayEndpointsToTry(
+            for: provider, failedDials: channels.subscribers[id]?.failures ?? 0)
         target.relayTimeout = Limits.callTimeout
         effects.append(.dial(link, target))
     }
 
-    private mutating func openChannelFlow(to id: InstanceID, on link: LinkID) {
+    private mutating func openFlowToSubscriber(to id: InstanceID, on link: LinkID) {
         guard let peer = links[link]?.peer, peer.hasAgreed, !isBlockedByRecordQueue else { return }
-        let decision = authorizer.mayPublish(to: peer, at: now)
-        guard let permit = authorizer.permit(for: decision) else {
-            markRefused(subscriber: id)
-            scheduleRetry(subscriber: id, wasOpen: false, isRefused: true)
+        let decision = authorizer.authorizePublishing(to: peer, at: now)
+        guard let permit = authorizer.makeFlowPermit(for: decision) else {
+            markChannelFlowRefused(subscriber: id)
+            scheduleSubscriberRetry(id, flowWasOpen: false, isRefused: true)
             return recordRefusedChannelFlow(decision, .outbound, on: link)
         }
         channels.flowCount += 1
         let handle = FlowHandle(number: SidecarCore.firstChannelFlow + channels.flowCount)
         channels.subscribers[id]?.flow = handle
-        var flow = makeChannelFlow(.outbound, with: peer.workload, on: link, permit)
+        var flow = makePubSubFlow(.outbound, with: peer.workload, on: link, permit: permit)
         flow.rule = decision.rule
         flows[handle] = flow
         timers.set(.wait(handle), at: now.monotonic + Limits.flowWait)
@@ -242,8 +243,8 @@ extension SidecarCore {
     /// The base of the handle numbers for channel flows, which keeps them apart from the numbers that the I/O layer assigns.
     private static let firstChannelFlow: UInt64 = 1 << 62
 
-    private func makeChannelFlow(
-        _ direction: FlowDirection, with workload: WorkloadName, on link: LinkID, _ permit: FlowPermit
+    private func makePubSubFlow(
+        _ direction: FlowDirection, with workload: WorkloadName, on link: LinkID, permit: FlowPermit
     ) -> Flow {
         let publisher = direction == .outbound ? configuration.workload : workload
         let address = addresses?.address(of: publisher).map { IPAddress(v4: $0) }
@@ -255,22 +256,24 @@ extension SidecarCore {
     }
 
     /// Schedules a retry after either end has closed a channel flow.
-    mutating func handleChannelFlowClosed(_ flow: FlowHandle, _ reason: CloseReason) {
+    mutating func retrySubscriberAfterFlowClosed(_ flow: FlowHandle, reason: CloseReason) {
         guard let id = channels.subscribers.first(where: { $0.value.flow == flow })?.key else { return }
         let wasOpen = flows[flow]?.phase == .open
         channels.subscribers[id]?.flow = nil
         let isRefused = reason == .policy
-        if isRefused { markRefused(subscriber: id) }
-        scheduleRetry(subscriber: id, wasOpen: wasOpen, isRefused: isRefused)
+        if isRefused { markChannelFlowRefused(subscriber: id) }
+        scheduleSubscriberRetry(id, flowWasOpen: wasOpen, isRefused: isRefused)
     }
 
     /// Called when the connection `link` is removed. Schedules a retry if that connection was still dialling a subscriber.
-    mutating func retrySubscriberDial(on link: LinkID) {
+    mutating func scheduleRetryIfDiallingSubscriber(on link: LinkID) {
         guard case .diallingSubscriber(let id)? = links[link]?.phase else { return }
-        scheduleRetry(subscriber: id, wasOpen: false, isRefused: false)
+        scheduleSubscriberRetry(id, flowWasOpen: false, isRefused: false)
     }
 
-    private mutating func scheduleRetry(subscriber id: InstanceID, wasOpen: Bool, isRefused: Bool) {
+    private mutating func scheduleSubscriberRetry(
+        _ id: InstanceID, flowWasOpen wasOpen: Bool, isRefused: Bool
+    ) {
         guard !isStopping, let subscriber = channels.subscribers[id] else { return }
         let failures = wasOpen ? 0 : subscriber.failures
         channels.subscribers[id]?.failures = failures &+ 1
@@ -283,23 +286,23 @@ extension SidecarCore {
     // MARK: Subscribing
 
     /// Authorizes a publisher's request to open a channel flow.
-    mutating func handleChannelFlowRequest(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID) {
+    mutating func handlePublisherFlowRequest(_ id: FlowHandle, on link: LinkID, stream: StreamID) {
         guard let peer = links[link]?.peer else { return }
-        func resetStream(_ reason: CloseReason) { effects.append(.send(link, .reset(stream, reason))) }
+        func refuseStream(_ reason: CloseReason) { effects.append(.send(link, .reset(stream, reason))) }
         let others = links[link]?.flows.values.contains {
             flows[$0]?.port == .channels && flows[$0]?.direction == .inbound
         }
         guard others != true, flows.count < Limits.flowsMaximum, publisherCount < Limits.publishersMaximum
         else {
-            return resetStream(.limit)
+            return refuseStream(.limit)
         }
-        guard !isBlockedByRecordQueue else { return resetStream(.unrecorded) }
-        let decision = authorizer.mayReceive(from: peer, at: now)
-        guard let permit = authorizer.permit(for: decision) else {
-            resetStream(decision.reason)
+        guard !isBlockedByRecordQueue else { return refuseStream(.unrecorded) }
+        let decision = authorizer.authorizeReceiving(from: peer, at: now)
+        guard let permit = authorizer.makeFlowPermit(for: decision) else {
+            refuseStream(decision.reason)
             return recordRefusedChannelFlow(decision, .inbound, on: link)
         }
-        var flow = makeChannelFlow(.inbound, with: peer.workload, on: link, permit)
+        var flow = makePubSubFlow(.inbound, with: peer.workload, on: link, permit: permit)
         flow.rule = decision.rule
         flow.stream = stream
         flow.id = flowID(of: stream, on: link)
@@ -330,45 +333,47 @@ extension SidecarCore {
 
     func authorizeChannelFlow(_ direction: FlowDirection, with peer: Authorizer.Peer) -> Decision {
         direction == .outbound
-            ? authorizer.mayPublish(to: peer, at: now) : authorizer.mayReceive(from: peer, at: now)
+            ? authorizer.authorizePublishing(to: peer, at: now)
+            : authorizer.authorizeReceiving(from: peer, at: now)
     }
 
     /// Whether the policy requires each message to be authorized by channel name.
     package var authorizesByChannelName: Bool { authorizer.policy?.hasChannelRules ?? false }
 
     /// Authorizes a message on a channel flow.
-    package func authorizeMessage(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
+    package func authorizePubSubMessage(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
         guard let flow = flows[id], let peer = flow.link.flatMap({ links[$0]?.peer }) else {
             return .deny("no session", .sessionLost)
         }
         return flow.direction == .outbound
-            ? authorizer.mayPublish(channel, to: peer, at: now)
-            : authorizer.mayReceive(channel, from: peer, at: now)
+            ? authorizer.authorizePublishing(onChannel: channel, to: peer, at: now)
+            : authorizer.authorizeReceiving(onChannel: channel, from: peer, at: now)
     }
 
     /// Returns the flow record reporting that a subscriber is too slow and has started to miss messages.
-    package func slowSubscriberRecord(on id: FlowHandle, at now: Now) -> FlowRecord? {
-        channelFlowRecord(
-            .refused, of: id, "subscriber is too slow and misses channel messages", .limit, at: now)
+    package func makeSlowSubscriberFlowRecord(on id: FlowHandle, at now: Now) -> FlowRecord? {
+        makePubSubFlowRecord(
+            .refused, of: id, rule: "subscriber is too slow and misses channel messages", reason: .limit,
+            at: now)
     }
 
     /// Returns the flow record for a pub/sub message that is denied, or that would be denied if the policy weren't in audit mode.
-    package func messageDenialRecord(
-        of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now
+    package func makeDeniedMessageFlowRecord(
+        for decision: Decision, channel: [UInt8], on id: FlowHandle, at now: Now
     )
         -> FlowRecord?
     {
         let name = String(decoding: channel.prefix(Limits.channelPatternBytesMaximum), as: UTF8.self)
-        return channelFlowRecord(
-            decision.isAllowed ? .minute : .refused, of: id, "channel \(name): \(decision.rule)",
-            decision.isAllowed ? nil : decision.reason, at: now)
+        return makePubSubFlowRecord(
+            decision.isAllowed ? .minute : .refused, of: id, rule: "channel \(name): \(decision.rule)",
+            reason: decision.isAllowed ? nil : decision.reason, at: now)
     }
 
     /// Returns a flow record for the channel flow `id` with the given rule and reason, without changing any state.
     ///
     /// - Parameter event: `.refused` for a refusal, or `.minute` for an interim record.
-    private func channelFlowRecord(
-        _ event: FlowRecord.Event, of id: FlowHandle, _ rule: String, _ reason: CloseReason?, at now: Now
+    private func makePubSubFlowRecord(
+        _ event: FlowRecord.Event, of id: FlowHandle, rule: String, reason: CloseReason?, at now: Now
     ) -> FlowRecord? {
         var copy = self
         copy.now = now
@@ -381,7 +386,7 @@ extension SidecarCore {
     }
 
     /// The progress of discovering and connecting to the subscribers that should receive the program's first messages.
-    package var subscriberDiscovery: DiscoveryProgress {
+    package var subscriberDiscovery: PeerDiscoveryProgress {
         if configuration.publishes.isEmpty { return .complete }
         if channels.subscribers.isEmpty { return .unannounced }
         let isMeeting = channels.subscribers.values.contains { subscriber in

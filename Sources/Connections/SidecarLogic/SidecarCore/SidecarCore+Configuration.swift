@@ -14,16 +14,16 @@ extension SidecarCore {
         authorizer.setConfiguration(configuration)
         reauthorizeFlows()
         applyEgressRules(of: configuration)
-        if isBlockedByRecordQueue != wasUnrecordable { applyRecordBackpressureToEgress() }
+        if isBlockedByRecordQueue != wasUnrecordable { updateWhetherNewEgressIsAllowed() }
         removeUnconfiguredCallees()
-        sendChangedCalledPorts()
-        setUpCallees()
+        notifyCalleesOfChangedCalledPorts()
+        setUpCalleeAddressesAndListeners()
         downPorts.formIntersection(servedPorts)
         startingPorts = startingPorts.filter { servedPorts.contains($0.key) }
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
         if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { registerWithNode() }
         if !wasServer, certificateLacksServiceTopic { requestCertificateRenewal() }
-        updateChannelTopics()
+        updateSubscriberDiscoveryTopics()
         requestPortScan()
     }
 
@@ -38,9 +38,9 @@ extension SidecarCore {
         let interests = calledPorts
         for name in callees.keys.sorted() where interests[name] == nil {
             guard let callee = callees[name] else { continue }
-            for flow in callee.waiting { cutFlow(flow, .policy, notifyPeer: false) }
+            for flow in callee.waiting { cutFlow(flow, reason: .policy, notifyPeer: false) }
             for (address, ports) in listeners(of: callee) {
-                changeListeners(at: address, from: ports, to: [])
+                openAndCloseListeners(at: address, from: ports, to: [])
             }
             for query in callee.queries {
                 queries[query] = nil
@@ -57,7 +57,7 @@ extension SidecarCore {
             for subset in [nil] + callee.routes.subsets.keys.map(Optional.init) {
                 timers.remove(.successor(name, subset))
             }
-            releasePausedDials(to: callee)
+            resumeAllPausedAttempts(to: callee)
             callees[name] = nil
             for link in callee.sessions + callee.providers.values.compactMap(\.link) {
                 closeLinkIfUnused(link)
@@ -72,7 +72,7 @@ extension SidecarCore {
         if link.interest == nil, !hasChannels { closeSession(id, .finished) }
     }
 
-    private mutating func sendChangedCalledPorts() {
+    private mutating func notifyCalleesOfChangedCalledPorts() {
         for (name, interest) in calledPorts {
             guard let callee = callees[name], callee.interest != interest else { continue }
             callees[name]?.interest = interest

@@ -17,7 +17,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    struct FallbackRelays {
+    struct FallbackRelayInfo {
         var endpoints: [Endpoint] = []
         /// Whether this host accepts inbound connections, even if it also announces relays.
         var isOpen = false
@@ -26,7 +26,7 @@ extension SidecarCore {
     /// Returns the relays to try in addition to an instance's own endpoints.
     ///
     /// - Parameter turn: the number of earlier failed dials, which selects the subset of hosts to try.
-    func relayEndpoints(for provider: AnnouncedInstance, failedDials turn: UInt64) -> [Endpoint] {
+    func relayEndpointsToTry(for provider: DiscoveredInstance, failedDials turn: UInt64) -> [Endpoint] {
         let named = provider.announcement.relays
         guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
         let others = detours.endpoints.filter { !provider.announcement.endpoints.contains($0) }
@@ -88,14 +88,14 @@ extension SidecarCore {
         guard let replica = replicas[id], let topic = replicaTopic else { return }
         lastLink += 1
         let link = LinkID(number: lastLink)
-        links[link] = Link(phase: .diallingReplica(id), establishedAt: now.monotonic)
+        links[link] = PeerConnectionState(phase: .diallingReplica(id), establishedAt: now.monotonic)
         replicas[id]?.link = link
         let announcement = replica.provider.announcement
-        var target = DialTarget(
+        var target = PeerDialTarget(
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey,
             workload: configuration.workload, topic: topic, versions: announcement.versions)
         if !isDirect {
-            target.relays = relayEndpoints(
+            target.relays = relayEndpointsToTry(
                 for: replica.provider, failedDials: replica.failures &+ replica.parallelDials)
             target.relayTimeout = Limits.callTimeout
         }

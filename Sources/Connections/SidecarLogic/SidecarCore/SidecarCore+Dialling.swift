@@ -7,11 +7,11 @@ import Workloads
 
 extension SidecarCore {
     /// Subscribes to a callee's topic and connects to its instances. The sidecar then stays connected while the callee is configured.
-    mutating func startUsingCallee(_ name: WorkloadName) {
+    mutating func subscribeAndConnectToCallee(_ name: WorkloadName) {
         guard callees[name] != nil else { return }
         callees[name]?.isWanted = true
         subscribeToCallee(name)
-        connectToCallee(name)
+        connectToCalleeInstances(of: name)
     }
 
     mutating func subscribeToCallee(_ name: WorkloadName) {
@@ -24,7 +24,7 @@ extension SidecarCore {
     mutating func handleNodeConnected() {
         isNodeConnected = true
         registerWithNode()
-        sendPolicyHeadsToNode()
+        syncPolicyWithNode()
         resubscribeToAllTopics()
     }
 
@@ -41,14 +41,14 @@ extension SidecarCore {
 
     /// Connects to a callee: reuses existing sessions, and dials each remaining instance that isn't already being dialled or in
     /// backoff.
-    mutating func connectToCallee(_ name: WorkloadName) {
+    mutating func connectToCalleeInstances(of name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
         else {
             return
         }
         for id in links.keys.sorted() where !callee.sessions.contains(id) {
             if let link = links[id], link.peer?.workload == name, !link.isRetired {
-                useSession(id, for: name)
+                useSessionForCallee(id, for: name)
             }
         }
         guard !isOwnCertificateExpired, let topic = callee.topic else { return }
@@ -65,17 +65,17 @@ extension SidecarCore {
         let announcement = provider.announcement
         lastLink += 1
         let id = LinkID(number: lastLink)
-        links[id] = Link(phase: .dialling(name, instance), establishedAt: now.monotonic)
+        links[id] = PeerConnectionState(phase: .dialling(name, instance), establishedAt: now.monotonic)
         callees[name]?.providers[instance]?.link = id
-        var target = DialTarget(
+        var target = PeerDialTarget(
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: name,
             topic: topic, versions: announcement.versions)
         target.instance = instance
         if !isDirect {
-            target.relays = relayEndpoints(for: provider, failedDials: provider.failures)
-            target.awaitsCall = canRequestCallback(provider)
+            target.relays = relayEndpointsToTry(for: provider, failedDials: provider.failures)
+            target.awaitsCall = canRequestCallbackConnection(from: provider)
             target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
-            scheduleCallbackRequest(name, instance)
+            scheduleCallbackRequest(workload: name, instance: instance)
         }
         effects.append(.dial(id, target))
     }
@@ -90,13 +90,16 @@ extension SidecarCore {
         let dials = callee.providers.values.count { $0.link != nil }
         let room =
             Limits.calleeSessionsMaximum - dials
-            - callee.sessions.count { !allowsNoPorts($0) && links[$0]?.liveness.isUnresponsive != true }
+            - callee.sessions.count {
+                !instanceAllowsNoPorts(onSession: $0) && links[$0]?.liveness.isUnresponsive != true
+            }
         let others = callee.providers.filter { id, provider in
             provider.link == nil && now.monotonic < provider.expiry && !reached.contains(id)
                 && timers[.redial(name, id)] == nil
-        }.keys.map { (dialPriority(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+        }.keys.map { (dialSortKey(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
         let first = Array(others.prefix(max(0, room)))
-        return first + instancesNeededForSubsets(others.dropFirst(first.count), of: name, besides: first)
+        return first
+            + instancesNeededForSubsets(among: others.dropFirst(first.count), of: name, alreadyDialled: first)
     }
 
     /// Schedules a redial with exponential backoff after a failed dial or a lost session.
@@ -109,7 +112,9 @@ extension SidecarCore {
     }
 
     /// Marks the dial to a callee's instance as finished, whether it succeeded or failed.
-    mutating func clearPendingDial(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
+    mutating func clearPendingDial(
+        connection id: LinkID, to dialled: (name: WorkloadName, instance: InstanceID)?
+    ) {
         guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
         callees[dialled.name]?.providers[dialled.instance]?.link = nil
     }
@@ -145,20 +150,20 @@ extension SidecarCore {
                 return log(
                     .warning, "ignoring announcement from \(verified.identity) on the topic of \(name)")
             }
-            let provider = AnnouncedInstance(
+            let provider = DiscoveredInstance(
                 announcement: announcement, certificate: verified.certificate, issuer: chain.issuer,
                 expiry: now.monotonic
                     + announcement.remainingLifetime(under: verified.certificate, at: now.wall))
             if namespace != nil { return handleSubscriberAnnouncement(provider) }
             if isReplica { handleReplicaAnnouncement(provider) }
-            if let callee { addCalleeInstance(provider, of: name, callee.value) }
+            if let callee { recordAnnouncedInstance(provider, of: name, callee: callee.value) }
         } catch {
             log(.warning, "announcement refused: \(error)")
         }
     }
 
-    private mutating func addCalleeInstance(
-        _ provider: AnnouncedInstance, of name: WorkloadName, _ callee: Callee
+    private mutating func recordAnnouncedInstance(
+        _ provider: DiscoveredInstance, of name: WorkloadName, callee: CalleeState
     ) {
         let id = provider.announcement.instance
         guard id != instance else { return }
@@ -166,7 +171,7 @@ extension SidecarCore {
             return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
         if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
-        guard callee.providers[id] != nil || makeRoomForInstance(for: name) else {
+        guard callee.providers[id] != nil || evictInstanceIfTableFull(of: name) else {
             return log(
                 .warning, "ignoring an instance of \(name): more than \(Limits.providersMaximum) instances")
         }
@@ -181,13 +186,13 @@ extension SidecarCore {
         // sidecar.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { handleInstanceAddressChange(id, name) }
-        assignPeerInstanceAddress(tag: provider.announcement.tag, workload: name)
-        connectToCallee(name)
-        releaseReadyInstanceDials()
+        assignVIPToPeerInstance(tag: provider.announcement.tag, workload: name)
+        connectToCalleeInstances(of: name)
+        resumeDialsToReadyInstances()
     }
 
     /// Evicts an expired or unreachable instance if the table is full. Returns whether there is room for a new instance.
-    private mutating func makeRoomForInstance(for name: WorkloadName) -> Bool {
+    private mutating func evictInstanceIfTableFull(of name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true
         }
@@ -203,7 +208,7 @@ extension SidecarCore {
         return true
     }
 
-    mutating func handleTombstone(_ bytes: [UInt8]) {
+    mutating func handleInstanceTombstone(_ bytes: [UInt8]) {
         guard let tombstone = try? Tombstone(canonical: bytes) else {
             return log(.warning, "ignoring malformed tombstone")
         }

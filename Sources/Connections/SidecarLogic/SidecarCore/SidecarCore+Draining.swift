@@ -30,15 +30,15 @@ extension SidecarCore {
         withdrawAnnouncements()
         isDraining = true
         isWithheld = true
-        stopAwaitingBalancer()
-        sendAllVerdicts()
+        releaseFlowsAwaitingHTTPBalancer()
+        sendPortVerdictsToAllCallers()
     }
 
     // MARK: Flows whose stream closes before their socket
 
     /// Returns the data needed to check a flow's authorization again. The flow must be open, or must have been cut while the core
     /// handled its last input.
-    package mutating func authorizationContext(of id: FlowHandle) -> FlowAuthorizationContext? {
+    package mutating func reauthorizationContext(ofFlow id: FlowHandle) -> FlowAuthorizationContext? {
         guard let flow = flows[id] else { return cutSubjects[id] }
         guard let link = flow.link, let peer = links[link]?.peer else { return nil }
         return FlowAuthorizationContext(direction: flow.direction, port: flow.port, peer: peer)
@@ -50,8 +50,10 @@ extension SidecarCore {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease
         switch subject.direction {
-        case .inbound: return authorizer.mayAccept(peer, port: subject.port, at: now).isAllowed
-        case .outbound: return authorizer.mayCall(peer, port: subject.port, at: now).isAllowed
+        case .inbound:
+            return authorizer.authorizeInboundFlow(from: peer, port: subject.port, at: now).isAllowed
+        case .outbound:
+            return authorizer.authorizeOutboundFlow(to: peer, port: subject.port, at: now).isAllowed
         }
     }
 }

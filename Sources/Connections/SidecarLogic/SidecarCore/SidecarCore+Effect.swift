@@ -30,11 +30,11 @@ extension SidecarCore {
         /// Open, or close, the workload's listener for a peer's virtual address. Opening one twice is fine.
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
-        indirect case dial(LinkID, DialTarget)
+        indirect case dial(LinkID, PeerDialTarget)
         /// Ask an instance that this sidecar can't reach to connect to this sidecar instead. Send the request that
         /// `makeCallbackRequest` builds. When an inbound connection presents that request's number, start a handshake on the
         /// connection.
-        indirect case askForCall(LinkID, DialTarget)
+        indirect case askForCall(LinkID, PeerDialTarget)
         /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
         case callBack(CallbackID, [Endpoint])
         case closeLink(LinkID, CloseReason)
@@ -63,7 +63,7 @@ extension SidecarCore {
         case allowEgressRange(EgressRange, until: MonotonicTime?)
         case revokeEgressRange(EgressRange)
         /// Apply these rules to outside clients, and close connections that are no longer allowed.
-        indirect case openPortProxy(PortProxyRules)
+        indirect case openPortProxy(PortProxyAdmissionRules)
         /// Scan the workload's listening sockets, and reply with `listens`.
         case findPorts
         /// Check whether the workload listens on the port, without connecting to it.

@@ -12,7 +12,7 @@ extension SidecarCore {
     /// query gets no addresses, but still learns whether the name exists.
     mutating func handleExternalQuery(_ query: DNSQueryID, _ question: NameServiceQuery) {
         let host = question.name
-        if !egress.mayQueryNonAddressRecords(host) { recordRefusedExternalName(question) }
+        if !egress.mayQueryNonAddressRecords(host) { recordRefusedExternalDNSQuery(question) }
         switch question.kind {
         case .a, .aaaa:
             guard egress.mayResolve(host) else {
@@ -37,8 +37,10 @@ extension SidecarCore {
     }
 
     /// Returns the answer to a reverse DNS query for an address outside the mesh.
-    func reverseDNSAnswer(_ question: NameServiceQuery, about address: IPAddress) -> NameServiceAnswer {
-        let scopes: Set<AddressScope> = egress.reverseLookupScopes(of: address, at: now.monotonic)
+    func answerToExternalReverseQuery(_ question: NameServiceQuery, about address: IPAddress)
+        -> NameServiceAnswer
+    {
+        let scopes: Set<AddressScope> = egress.scopesAllowingReverseDNS(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
         // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
         guard question.kind != .a, question.kind != .aaaa, question.isOrdinaryRecordType else {
@@ -50,27 +52,27 @@ extension SidecarCore {
     /// Whether the host's DNS search list applies when a `lookUp` effect resolves the name `host`.
     package func usesSearchList(for host: String) -> Bool {
         // Apply the search list to the targets of `names` entries too. The workload's resolver never sees those targets.
-        egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
+        egress.appliesDNSSearchList(to: host) || configuration.names.contains { $0.target == .host(host) }
     }
 
     /// Handles the host resolver's result. The allowlist is extended before the workload gets the address.
     mutating func handleLookupResult(_ host: String, _ result: DNSLookupResult) {
         let (waiting, addresses) = egressNames.finishLookup(host, result)
-        egress.dropExpiredGrants(at: now.monotonic)
+        egress.removeExpiredEgressGrants(at: now.monotonic)
         // Drop mesh addresses, so that the owner of an external name can't direct the program to a callee or to its state store.
         let outside: [IPAddress] = addresses.filter { !isInMesh($0) }
-        let (usable, grants) = egress.applyResolvedAddresses(
-            host, outside, until: now.monotonic + Limits.egressAddressKept)
+        let (usable, grants) = egress.grantResolvedAddresses(
+            of: host, addresses: outside, until: now.monotonic + Limits.egressAddressKept)
         if isEgressAllowed {
             for range in grants { allowEgress(range, until: egress.grants[range]?.until) }
         }
         // If a name without dots doesn't exist and isn't listed in `egress`, record a refusal. The program may have meant the
         // name of a workload.
-        if result == .noSuchName, !host.contains("."), !egress.isHostListed(host) {
-            recordRefusedExternalName(NameServiceQuery(kind: .a, name: host))
+        if result == .noSuchName, !host.contains("."), !egress.isHostListedInEgress(host) {
+            recordRefusedExternalDNSQuery(NameServiceQuery(kind: .a, name: host))
         }
         let inward = addresses.filter { !egress.allowsResolving(host, to: $0) }
-        if egress.isHostListed(host) {
+        if egress.isHostListedInEgress(host) {
             warnAboutInternalAddresses(host, inward)
         } else if egress.isPublic, usable.isEmpty {
             // Ignore loopback addresses and 0.0.0.0: DNS blocklists return them, and no `egress` entry could allow them.
@@ -87,7 +89,7 @@ extension SidecarCore {
                 }
             effects.append(.answer(question.query, answer))
         }
-        guard egress.isHostListed(host) else { return egressNames.forget(host) }
+        guard egress.isHostListedInEgress(host) else { return egressNames.forget(host) }
         let pause = result == .failure ? Limits.egressLookupRetry : Limits.egressLookupInterval
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
@@ -95,20 +97,20 @@ extension SidecarCore {
     /// Resolves a name listed in `egress` again, because the program may cache its address indefinitely.
     mutating func refreshEgressName(_ host: String) {
         guard !isStopping else { return }
-        guard egress.isHostListed(host) else { return egressNames.forget(host) }
+        guard egress.isHostListedInEgress(host) else { return egressNames.forget(host) }
         if egressNames.beginLookup(host) { effects.append(.lookUp(host)) }
     }
 
     /// Logs and records which `egress` entry is needed for a name that resolves to an internal address. Addresses that were
     /// already reported are skipped.
     private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
-        for address in egressNames.updateRefusedAddresses(host, addresses) {
+        for address in egressNames.storeRefusedAddressesReturningNew(for: host, addresses) {
             for ports in egress.allowedPorts(of: host) {
                 let advice = EgressPolicy.internalAddressAdvice(host: host, resolvedTo: address, ports: ports)
                 log(.warning, "\(advice)")
-                recordEgress(
-                    .denied, Endpoint(ownAddress ?? IPAddress(v4: 0), 0),
-                    Endpoint(address, ports.count == 1 ? ports.lowerBound : 0), .tcp,
+                emitEgressFlowRecord(
+                    event: .denied, from: Endpoint(ownAddress ?? IPAddress(v4: 0), 0),
+                    to: Endpoint(address, ports.count == 1 ? ports.lowerBound : 0), flowProtocol: .tcp,
                     isAllowed: false, sent: 0, received: 0, reason: .policy, rule: "\(advice)")
             }
         }
@@ -118,7 +120,7 @@ extension SidecarCore {
 
     /// Blocks new egress flows while flow records can't be written for them, and allows new flows again afterwards. Flows that
     /// are already open continue.
-    mutating func applyRecordBackpressureToEgress() {
+    mutating func updateWhetherNewEgressIsAllowed() {
         for range in egress.grants.keys.sorted() {
             allowEgress(range, until: isEgressAllowed ? egress.grants[range]?.until : now.monotonic)
         }
@@ -138,14 +140,14 @@ extension SidecarCore {
 
     /// Closes egress flows if this sidecar's certificate is revoked. New flows are allowed again once a policy lifts the
     /// revocation or an unrevoked certificate arrives.
-    mutating func updateEgressForRevocation() {
+    mutating func closeOrReopenEgressOnRevocation() {
         let wasRevoked = isEgressRevoked
         isEgressRevoked = authorizer.isOwnCertificateRevoked
         guard isEgressRevoked != wasRevoked else { return }
         if isEgressRevoked {
             for range in egress.ranges { revokeEgress(range) }
         } else {
-            applyRecordBackpressureToEgress()
+            updateWhetherNewEgressIsAllowed()
         }
     }
 
@@ -173,19 +175,21 @@ extension SidecarCore {
 
     /// Records a flow that the user-space stack has allowed or refused.
     mutating func recordEgressAttempt(
-        _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, _ isAllowed: Bool
+        from source: Endpoint, to destination: Endpoint, flowProtocol: FlowProtocol, isAllowed: Bool
     ) {
         if isAllowed { egress.recordFlowOpened(to: destination) }
-        recordEgress(
-            isAllowed ? .open : .denied, source, destination, flowProtocol, isAllowed: isAllowed,
+        emitEgressFlowRecord(
+            event: isAllowed ? .open : .denied, from: source, to: destination, flowProtocol: flowProtocol,
+            isAllowed: isAllowed,
             sent: 0, received: 0, reason: isAllowed ? nil : .policy)
     }
 
     mutating func recordEgressLimitReached(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol
     ) {
-        recordEgress(
-            .denied, source, destination, flowProtocol, isAllowed: false, sent: 0, received: 0,
+        emitEgressFlowRecord(
+            event: .denied, from: source, to: destination, flowProtocol: flowProtocol, isAllowed: false,
+            sent: 0, received: 0,
             reason: .limit,
             rule: "too many outbound flows at once")
     }
@@ -195,14 +199,15 @@ extension SidecarCore {
         received: UInt64, _ reason: CloseReason
     ) {
         egress.recordFlowClosed(to: destination)
-        recordEgress(
-            .close, source, destination, flowProtocol, isAllowed: true, sent: sent, received: received,
+        emitEgressFlowRecord(
+            event: .close, from: source, to: destination, flowProtocol: flowProtocol, isAllowed: true,
+            sent: sent, received: received,
             reason: reason)
     }
 
-    private mutating func recordEgress(
-        _ event: FlowRecord.Event, _ source: Endpoint, _ destination: Endpoint,
-        _ flowProtocol: FlowProtocol, isAllowed: Bool, sent: UInt64, received: UInt64,
+    private mutating func emitEgressFlowRecord(
+        event: FlowRecord.Event, from source: Endpoint, to destination: Endpoint,
+        flowProtocol: FlowProtocol, isAllowed: Bool, sent: UInt64, received: UInt64,
         reason: CloseReason?, rule: String? = nil
     ) {
         guard let credential else { return }
@@ -212,9 +217,9 @@ extension SidecarCore {
                 FlowRecord(
                     time: now.wall, event: event, flow: nil, direction: .outbound,
                     port: ServicePort(destination.port, flowProtocol),
-                    source: FlowRecord.Party(
+                    source: FlowRecord.CallerOrCallee(
                         identity: own.subjectText, version: own.workloadVersion, endpoint: source),
-                    destination: FlowRecord.Party(identity: "", version: "", endpoint: destination),
+                    destination: FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: destination),
                     isAllowed: isAllowed,
                     rule: rule
                         ?? (isAllowed

@@ -19,8 +19,8 @@ extension SidecarCore {
         var flow = Flow(
             direction: .outbound, workload: name, port: port, source: source, destination: destination,
             phase: .waiting, since: now.monotonic)
-        flow.route.subset = subset(at: address)
-        if let subset = flow.route.subset { startUsingSubset(subset, of: name) }
+        flow.route.subset = instanceSubset(forAddress: address)
+        if let subset = flow.route.subset { markSubsetInUseAndConnect(subset, of: name) }
         routeOutboundFlow(id, flow)
     }
 
@@ -34,16 +34,16 @@ extension SidecarCore {
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
         else {
-            return cutFlow(id, .limit, notifyPeer: false)
+            return cutFlow(id, reason: .limit, notifyPeer: false)
         }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
-        if !isFullyConnected(name) { startUsingCallee(name) }
+        if !isConnectedToAllInstances(of: name) { subscribeAndConnectToCallee(name) }
         assignFlowToInstance(id)
     }
 
     /// Returns whether discovery of the callee's instances has finished, and this sidecar has at least as many sessions with the
     /// callee as it has announced instances.
-    private func isFullyConnected(_ name: WorkloadName) -> Bool {
+    private func isConnectedToAllInstances(of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
     }
@@ -52,24 +52,24 @@ extension SidecarCore {
     mutating func startOutboundFlow(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
         let decision: Decision =
-            portRelayDenial(flow, on: link)
+            denialOfForwardedOutsideClient(flow, on: link)
             ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
         flows.modifyValue(id) { ($0.link, $0.rule) = (link, decision.rule) }
-        guard !isBlockedByRecordQueue else { return cutFlow(id, .unrecorded, notifyPeer: false) }
-        guard let permit = authorizer.permit(for: decision) else {
-            return cutFlow(id, decision.reason, notifyPeer: false)
+        guard !isBlockedByRecordQueue else { return cutFlow(id, reason: .unrecorded, notifyPeer: false) }
+        guard let permit = authorizer.makeFlowPermit(for: decision) else {
+            return cutFlow(id, reason: decision.reason, notifyPeer: false)
         }
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
-        trackFlowStart(id, link)
-        startAcceptTimer(of: id, flow.port)
+        attributeFlowToInstance(id, session: link)
+        startFlowAcceptTimeout(for: id, port: flow.port)
         // Time the callee's answer even if the callee has only one instance. If that instance doesn't answer, any instance that
         // appears later is preferred immediately.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpenRequest(port: flow.port, sourcePort: flow.source.port)
-        if flow.publication != nil, ingressPath(of: flow).isOutside { open.client = flow.source }
+        if flow.publication != nil, ingressRoute(of: flow).isOutside { open.client = flow.source }
         let isIdle = isSessionIdle(link)
-        startAwaitingPeerReply(on: link)
-        guard isIdle || hasOtherInstances(flow.workload) else {
+        startPeerReplyTimeout(on: link)
+        guard isIdle || hasMultipleInstances(flow.workload) else {
             return effects.append(.openStream(id, link, open, permit))
         }
         flows[id]?.isOffered = true
@@ -78,7 +78,7 @@ extension SidecarCore {
 
     /// Sets the timeout for a flow to be accepted. A TCP flow waits as long as the kernel would wait for a program with a full
     /// listen backlog. A dead session is detected sooner, when its lease expires.
-    private mutating func startAcceptTimer(of id: FlowHandle, _ port: ServicePort) {
+    private mutating func startFlowAcceptTimeout(for id: FlowHandle, port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
     }
@@ -106,7 +106,7 @@ extension SidecarCore {
         guard let id = links[link]?.flows[stream] else { return }
         flows.modifyValue(id) { $0.route.isReset = true }
         if flows[id]?.isOffered == true { return retryOnAnotherInstance(id, reason, notifyPeer: false) }
-        cutFlow(id, reason, notifyPeer: false)
+        cutFlow(id, reason: reason, notifyPeer: false)
     }
 
     // MARK: Inbound
@@ -117,7 +117,7 @@ extension SidecarCore {
         guard !isStopping, let peer = links[link]?.peer else {
             return effects.append(.send(link, .reset(stream, .shutdown)))
         }
-        if open.port == .channels { return handleChannelFlowRequest(id, link, stream) }
+        if open.port == .channels { return handlePublisherFlowRequest(id, on: link, stream: stream) }
         guard !isWithheld else {
             return effects.append(.send(link, .reset(stream, .workloadRefused)))
         }
@@ -128,13 +128,13 @@ extension SidecarCore {
             return effects.append(.send(link, .reset(stream, .unrecorded)))
         }
         let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
-        guard let permit = authorizer.permit(for: decision), let own = ownAddress,
+        guard let permit = authorizer.makeFlowPermit(for: decision), let own = ownAddress,
             let (shared, isNew) = addresses?.assignAddress(toPeer: peer.workload)
         else { return denyInboundFlow(stream, open, decision, on: link) }
-        if isNew { persistAddresses() }
+        if isNew { persistVirtualAddressTable() }
         if callers[peer.workload] == nil { callers[peer.workload] = shared }
         let address: UInt32 =
-            assignPeerInstanceAddress(tag: links[link]?.route.statement?.tag, workload: peer.workload)
+            assignVIPToPeerInstance(tag: links[link]?.route.statement?.tag, workload: peer.workload)
             ?? shared
         let client = peer.workload == .gateway ? open.client : nil
         let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
@@ -147,7 +147,7 @@ extension SidecarCore {
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
         links.modifyValue(link) { $0.flows[stream] = id }
-        startAcceptTimer(of: id, open.port)
+        startFlowAcceptTimeout(for: id, port: open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
             IPAddress(v4: VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address)),
@@ -163,7 +163,7 @@ extension SidecarCore {
             flow.direction == .inbound && flow.source == source && flow.port == port
                 && flow.link.flatMap { links[$0]?.isRetired } == true
         }
-        if let former { cutFlow(former.key, .sessionLost, notifyPeer: true) }
+        if let former { cutFlow(former.key, reason: .sessionLost, notifyPeer: true) }
     }
 
     private mutating func denyInboundFlow(
@@ -172,10 +172,10 @@ extension SidecarCore {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
         // Tell the peer which ports it may currently call, because it may have opened the flow without waiting for these verdicts.
-        sendVerdicts(on: link)
+        sendPortVerdicts(on: link)
     }
 
-    mutating func handleFlowDelivered(_ id: FlowHandle) {
+    mutating func acceptDeliveredInboundFlow(_ id: FlowHandle) {
         guard let flow = flows[id], flow.phase == .opening, let link = flow.link, let stream = flow.stream
         else { return }
         effects.append(.send(link, .accepted(stream)))
@@ -186,11 +186,11 @@ extension SidecarCore {
 
     mutating func handleDeliveryFailure(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id], flow.phase == .opening else { return }
-        cutFlow(id, reason, notifyPeer: true)
+        cutFlow(id, reason: reason, notifyPeer: true)
         guard reason == .workloadRefused, downPorts.insert(flow.port).inserted else { return }
         startingPorts[flow.port] = nil
         timers.set(.probe(flow.port), at: now.monotonic + Limits.probeInterval)
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     // MARK: Closed ports
@@ -199,14 +199,14 @@ extension SidecarCore {
     package func isPortDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
     /// Probes each port that is down or still starting, provided that a caller has asked about that port.
-    mutating func probeClosedPorts() {
+    mutating func probeDownAndStartingPorts() {
         for port in downPorts.union(startingPorts.keys).sorted() { handleProbeTimer(port) }
     }
 
     mutating func handleProbeTimer(_ port: ServicePort) {
         let isStarting = startingPorts[port] != nil
         guard isStarting || downPorts.contains(port), !isStopping,
-            links.values.contains(where: { $0.interest?.covers(port) == true })
+            links.values.contains(where: { $0.interest?.includesPort(port) == true })
         else { return }
         effects.append(.probe(port))
         timers.set(
@@ -219,12 +219,12 @@ extension SidecarCore {
         guard servedPorts.contains(port), !downPorts.contains(port) else { return }
         guard let since = startingPorts[port] else {
             startingPorts[port] = now.monotonic
-            return sendAllVerdicts()
+            return sendPortVerdictsToAllCallers()
         }
         guard now.monotonic - since >= Limits.startTimeout else { return }
         startingPorts[port] = nil
         downPorts.insert(port)
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     private mutating func markPortUp(_ port: ServicePort) {
@@ -232,7 +232,7 @@ extension SidecarCore {
         let wasStarting = startingPorts.removeValue(forKey: port) != nil
         guard downPorts.remove(port) != nil || wasStarting else { return }
         timers.remove(.probe(port))
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     // MARK: Lifecycle
@@ -245,7 +245,7 @@ extension SidecarCore {
         emitFlowRecord(.open, flow: id, reason: nil, isCounted: false)
     }
 
-    mutating func writeInterimFlowRecord(_ id: FlowHandle) {
+    mutating func emitPeriodicFlowRecord(_ id: FlowHandle) {
         guard flows[id] != nil else { return }
         recordLatency(id)
         emitFlowRecord(.minute, flow: id, reason: nil)
@@ -263,32 +263,32 @@ extension SidecarCore {
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        recordAndRemoveFlow(id, reason)
+        removeFlowAndEmitFinalRecord(id, reason: reason)
     }
 
     /// Aborts a flow. No more data is transferred, and both workloads see a reset.
-    mutating func cutFlow(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
+    mutating func cutFlow(_ id: FlowHandle, reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id] else { return cutBalancedConnection(id, reason) }
         flow.permit?.revoke()
         if reason.allowsDelivery {
-            let subject: FlowAuthorizationContext? = authorizationContext(of: id)
+            let subject: FlowAuthorizationContext? = reauthorizationContext(ofFlow: id)
             cutSubjects[id] = subject
         }
         if notifyPeer, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        recordAndRemoveFlow(id, reason)
+        removeFlowAndEmitFinalRecord(id, reason: reason)
         effects.append(.cut(id, reason))
     }
 
-    mutating func cutOutboundFlows(to name: WorkloadName, _ port: UInt16?) {
+    mutating func cutOutboundFlows(to name: WorkloadName, port: UInt16?) {
         let open = flowsAndBalancedConnections {
             $0.direction == .outbound && $0.workload == name && $0.port.port == port ?? $0.port.port
         }
-        for id in open.keys.sorted() { cutFlow(id, .policy, notifyPeer: true) }
+        for id in open.keys.sorted() { cutFlow(id, reason: .policy, notifyPeer: true) }
     }
 
-    private mutating func recordAndRemoveFlow(_ id: FlowHandle, _ reason: CloseReason) {
+    private mutating func removeFlowAndEmitFinalRecord(_ id: FlowHandle, reason: CloseReason) {
         guard let flow = flows[id] else { return }
         switch flow.phase {
         case .open: emitFlowRecord(.close, flow: id, reason: reason)
@@ -297,12 +297,14 @@ extension SidecarCore {
             emitFlowRecord(.refused, flow: id, reason: reason)
             callees[flow.workload]?.waiting.removeAll { $0 == id }
         }
-        if flow.port == .channels { handleChannelFlowClosed(id, reason) }
+        if flow.port == .channels { retrySubscriberAfterFlowClosed(id, reason: reason) }
         timers.remove(.wait(id))
         timers.remove(.answer(id))
         timers.remove(.minute(id))
-        if flow.direction == .outbound { trackFlowEnd(id, reason) }
-        if let connection = flow.route.connection { handleUpstreamClosed(of: connection, reason) }
+        if flow.direction == .outbound { recordFlowEndInStatistics(id, reason: reason) }
+        if let connection = flow.route.connection {
+            cutConnectionIfUpstreamUnauthorized(connection, closeReason: reason)
+        }
         flow.permit?.revoke()
         flows[id] = nil
         if let link = flow.link, let stream = flow.stream {
@@ -320,29 +322,30 @@ extension SidecarCore {
         }
         if port == .channels { return authorizeChannelFlow(direction, with: peer) }
         switch direction {
-        case .inbound: return authorizer.mayAccept(peer, port: port, at: now)
+        case .inbound: return authorizer.authorizeInboundFlow(from: peer, port: port, at: now)
         case .outbound:
-            guard let verdict = portVerdict(port, on: link) else {
+            guard let verdict = reportedPortVerdict(for: port, onSession: link) else {
                 return .deny("callee doesn't list this port")
             }
             switch verdict.verdict {
             case .deny: return .deny("callee: \(verdict.rule)")
             case .down, .allow:
-                return authorizer.mayCall(peer, port: port, isInspected: verdict.http != nil, at: now)
+                return authorizer.authorizeOutboundFlow(
+                    to: peer, port: port, isInspected: verdict.http != nil, at: now)
             }
         }
     }
 
-    private func ingressPath(of flow: Flow) -> ConnectionEntryPoint {
+    private func ingressRoute(of flow: Flow) -> ConnectionEntryPoint {
         ConnectionEntryPoint(of: configuration, to: flow.workload, by: flow.publication)
     }
 
-    private func portRelayDenial(_ flow: Flow, on link: LinkID) -> Decision? {
-        guard let line = flow.publication, ingressPath(of: flow) == .forwarder,
-            let stated = portVerdict(flow.port, on: link),
+    private func denialOfForwardedOutsideClient(_ flow: Flow, on link: LinkID) -> Decision? {
+        guard let line = flow.publication, ingressRoute(of: flow) == .forwarder,
+            let stated = reportedPortVerdict(for: flow.port, onSession: link),
             stated.verdict != .deny
         else { return nil }
-        return authorizer.outsideClientForwardingDenial(toForward: line, to: stated, at: now)
+        return authorizer.policyDenialOfOutsideClient(forwardedBy: line, to: stated, at: now)
     }
 
     /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
@@ -355,7 +358,7 @@ extension SidecarCore {
             let key = AuthorizationCacheKey(direction: flow.direction, port: flow.port, link: link)
             let shared = decisions[key] ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
             decisions[key] = shared
-            let decision: Decision = portRelayDenial(flow, on: link) ?? shared
+            let decision: Decision = denialOfForwardedOutsideClient(flow, on: link) ?? shared
             if decision.isAllowed {
                 permit.revalidate()
                 if decision.rule != flow.rule { rules[id] = decision.rule }
@@ -372,7 +375,7 @@ extension SidecarCore {
             if flows[id]?.isOffered == true {
                 retryOnAnotherInstance(id, reason, notifyPeer: true)
             } else {
-                cutFlow(id, reason, notifyPeer: true)
+                cutFlow(id, reason: reason, notifyPeer: true)
             }
         }
         reauthorizeReplicas()

@@ -46,7 +46,7 @@ extension SidecarCore {
         case wanted(WorkloadName)
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
-        indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionPath = .direct)
+        indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionKind = .direct)
         /// From now on, the I/O layer will report every connection attempt that finds no listener.
         case seesRefusedDials
         case dialRefused(RefusedConnection)
@@ -90,12 +90,12 @@ extension SidecarCore {
         /// A gossip message from the state store to another replica.
         case replicate([UInt8], to: InstanceID)
         /// The workload's listening sockets.
-        case listens([ProgramListener])
+        case listens([ProgramListeningSocket])
         /// The port scan that a caller's port query was waiting for is done. This is the answer to `Effect.sayWhenSeen`.
         case portsSeen(LinkID)
         /// Outside clients have connected, been refused or disconnected.
-        case cameToPortProxy([OutsideClientReport])
-        indirect case requestRefused(RefusedRequest, on: FlowHandle?)
+        case cameToPortProxy([OutsideClientEventReport])
+        indirect case requestRefused(RefusedRequestDetails, on: FlowHandle?)
         /// An HTTP request lost its authorization while its response was being sent.
         case requestRevoked(FlowHandle)
         indirect case balancing(BalancingInput)

@@ -25,14 +25,15 @@ extension SidecarCore {
     /// Assigns a virtual IP to another instance, and returns that address. Returns nil if `tag` is nil, or if the address is
     /// taken. The instance that this one replaced has the same tag as this one, so the result for that instance is nil too.
     @discardableResult
-    mutating func assignPeerInstanceAddress(tag: InstanceAddressHashInput?, workload name: WorkloadName)
+    mutating func assignVIPToPeerInstance(tag: InstanceAddressHashInput?, workload name: WorkloadName)
         -> UInt32?
     {
         guard let tag, let address = addresses?.assignAddress(to: name, instance: tag),
             address != ownInstanceAddress
         else { return nil }
         if callees[name]?.routes.subsets[.instance(tag)] == nil {
-            callees[name]?.routes.subsets[.instance(tag)] = SubsetRoute(address: address, isWanted: false)
+            callees[name]?.routes.subsets[.instance(tag)] = SubsetRoutingState(
+                address: address, isWanted: false)
         }
         return address
     }
@@ -42,18 +43,18 @@ extension SidecarCore {
     mutating func handleInstanceAddressInfo(_ statement: InstanceAddressAndDNSInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
-        assignPeerInstanceAddress(tag: statement.tag, workload: name)
+        assignVIPToPeerInstance(tag: statement.tag, workload: name)
     }
 
     /// Returns the tags of the callee's instances that accept flows or are expected to.
     private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressHashInput] {
         guard let callee = callees[name] else { return [] }
-        var providers: [InstanceID: AnnouncedInstance] = callee.providers
+        var providers: [InstanceID: DiscoveredInstance] = callee.providers
         var tags: Set<InstanceAddressHashInput> = []
         for id in callee.sessions {
             guard let link = links[id], let tag = link.route.statement?.tag else { continue }
             if let instance = link.session?.certificate.instance { providers[instance] = nil }
-            let isClosed: Bool = link.verdicts?.ports.isEmpty == false && allowsNoPorts(id)
+            let isClosed: Bool = link.verdicts?.ports.isEmpty == false && instanceAllowsNoPorts(onSession: id)
             if !isClosed, !link.liveness.isUnresponsive { tags.insert(tag) }
         }
         for provider in providers.values where provider.failures == 0 && now.monotonic < provider.expiry {
@@ -65,11 +66,13 @@ extension SidecarCore {
         return tags.sorted()
     }
 
-    private mutating func activateInstanceAddress(of tag: InstanceAddressHashInput, of name: WorkloadName)
+    private mutating func assignVIPAndStartUsingInstance(
+        _ tag: InstanceAddressHashInput, of name: WorkloadName
+    )
         -> UInt32?
     {
-        guard let address = assignPeerInstanceAddress(tag: tag, workload: name) else { return nil }
-        startUsingSubset(.instance(tag), of: name)
+        guard let address = assignVIPToPeerInstance(tag: tag, workload: name) else { return nil }
+        markSubsetInUseAndConnect(.instance(tag), of: name)
         return address
     }
 
@@ -108,7 +111,7 @@ extension SidecarCore {
     /// Returns the addresses of all instances: this one first, then the others in rotating order.
     mutating func instanceAddresses(of name: WorkloadName, _ query: DNSQueryID) -> [UInt32] {
         let others: [UInt32] = liveInstanceTags(of: name).compactMap {
-            activateInstanceAddress(of: $0, of: name)
+            assignVIPAndStartUsingInstance($0, of: name)
         }
         let first: Int = others.isEmpty ? 0 : roundRobinIndex(for: query, count: others.count)
         let own: UInt32? = name == configuration.workload ? ownInstanceAddress : nil
@@ -132,7 +135,7 @@ extension SidecarCore {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
         let live: InstanceAddressHashInput? = liveInstanceTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
-            guard let address = activateInstanceAddress(of: tag, of: name) else { return nil }
+            guard let address = assignVIPAndStartUsingInstance(tag, of: name) else { return nil }
             // If the workload's inbound connections appeared to come from a loopback address, return the instance's loopback
             // address. Programs often follow a reverse DNS lookup with a forward lookup, and compare the two addresses.
             let isLocal: Bool =
@@ -150,14 +153,14 @@ extension SidecarCore {
 
     /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress,
     /// or if too many attempts are paused.
-    mutating func holdDialForInstance(_ id: HeldConnectionAttemptID, at address: UInt32) -> Bool {
+    mutating func pauseDialUntilInstanceConnects(_ id: HeldConnectionAttemptID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
             // The address is unknown, but may belong to an instance of a callee that hasn't been looked up yet. So start
             // discovery for all such callees.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
-            for name in unasked { startUsingCallee(name) }
+            for name in unasked { subscribeAndConnectToCallee(name) }
         } else if !startConnectingToInstance(at: address) {
             return false
         }
@@ -169,22 +172,23 @@ extension SidecarCore {
     /// Starts connecting to the instance at this address. Returns true if the instance is announced but hasn't sent its per-port
     /// access decisions yet.
     private mutating func startConnectingToInstance(at address: UInt32) -> Bool {
-        guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
+        guard let name = addresses?.workload(at: address), let subset = instanceSubset(forAddress: address),
+            subset.isInstance
         else { return false }
-        startUsingSubset(subset, of: name)
-        return hasInstance(subset, of: name)
-            && sessions(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
+        markSubsetInUseAndConnect(subset, of: name)
+        return hasInstance(in: subset, of: name)
+            && calleeSessionIDs(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
     }
 
     /// Resumes the paused connection attempts that no longer need to wait. Called after an announcement or verdicts arrive.
-    mutating func releaseReadyInstanceDials() {
+    mutating func resumeDialsToReadyInstances() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
         where addresses?.workload(at: address) != nil && !startConnectingToInstance(at: address) {
-            releaseInstanceDial(id)
+            resumePausedInstanceDial(id)
         }
     }
 
-    mutating func releaseInstanceDial(_ id: HeldConnectionAttemptID) {
+    mutating func resumePausedInstanceDial(_ id: HeldConnectionAttemptID) {
         guard instanceDials.removeValue(forKey: id) != nil else { return }
         timers.remove(.instanceDial(id))
         effects.append(.releaseDial(id))

@@ -24,7 +24,7 @@ extension SidecarCore {
     }
 
     /// Returns the callee's announced instances that have no session with this sidecar.
-    func unconnectedInstances(of name: WorkloadName) -> [PeerView.UnconnectedInstance] {
+    func unconnectedInstances(of name: WorkloadName) -> [PeerWorkloadStatus.UnconnectedInstance] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
         return callee.providers.filter { !connected.contains($0.key) && now.monotonic < $0.value.expiry }
@@ -38,7 +38,7 @@ extension SidecarCore {
                     } else {
                         "isn't needed: \(connected.count) other instances are connected"
                     }
-                return PeerView.UnconnectedInstance(
+                return PeerWorkloadStatus.UnconnectedInstance(
                     instance: instance, version: provider.certificate.workloadVersion, host: provider.host,
                     zone: provider.announcement.zone, why: why)
             }

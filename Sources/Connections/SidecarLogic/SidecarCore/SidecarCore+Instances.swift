@@ -22,7 +22,7 @@ import Workloads
 
 extension SidecarCore {
     /// An instance's ability to accept a flow, from best to worst.
-    enum Availability: Int, Comparable {
+    enum PortAvailability: Int, Comparable {
         case open
         /// The instance's program has yet to open the port.
         case starting
@@ -30,19 +30,21 @@ extension SidecarCore {
         case down
         case denied
 
-        static func < (left: Availability, right: Availability) -> Bool { left.rawValue < right.rawValue }
+        static func < (left: PortAvailability, right: PortAvailability) -> Bool {
+            left.rawValue < right.rawValue
+        }
     }
 
-    func portVerdict(_ port: ServicePort, on id: LinkID) -> PortVerdicts.Port? {
+    func reportedPortVerdict(for port: ServicePort, onSession id: LinkID) -> PortAccessDecisions.Port? {
         links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
     /// Returns whether the callee instance on session `id` can accept a flow to `port`. Returns nil if the instance hasn't sent
     /// its verdicts (which ports it allows) yet, or if the two sidecars have never agreed on a policy.
-    func portAvailability(_ port: ServicePort, on id: LinkID) -> Availability? {
+    func instanceAvailability(forPort port: ServicePort, onSession id: LinkID) -> PortAvailability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
-        guard let stated = portVerdict(port, on: id),
+        guard let stated = reportedPortVerdict(for: port, onSession: id),
             authorizeFlow(.outbound, peer.workload, port, on: id).isAllowed
         else { return .denied }
         switch stated.verdict {
@@ -54,10 +56,11 @@ extension SidecarCore {
         }
     }
 
-    private func bestInstance(for flow: Flow) -> (link: LinkID, availability: Availability)? {
-        var best: (link: LinkID, availability: Availability)?
-        for id in sessions(of: flow.workload, in: flow.route.subset) where !flow.refusals.contains(id) {
-            guard let availability = portAvailability(flow.port, on: id) else { continue }
+    private func bestInstance(for flow: Flow) -> (link: LinkID, availability: PortAvailability)? {
+        var best: (link: LinkID, availability: PortAvailability)?
+        for id in calleeSessionIDs(of: flow.workload, in: flow.route.subset) where !flow.refusals.contains(id)
+        {
+            guard let availability = instanceAvailability(forPort: flow.port, onSession: id) else { continue }
             if availability == .open { return (id, availability) }
             if best.map({ availability < $0.availability }) ?? true { best = (id, availability) }
         }
@@ -65,22 +68,24 @@ extension SidecarCore {
     }
 
     /// Whether the instance allows no port. Its session then doesn't count toward the session limit.
-    func allowsNoPorts(_ id: LinkID) -> Bool {
+    func instanceAllowsNoPorts(onSession id: LinkID) -> Bool {
         links[id]?.verdicts?.ports.contains { $0.verdict == .allow } == false
     }
 
     /// Whether any instance of the callee is still being dialled, has yet to send its verdicts (which ports it allows), or has
     /// yet to agree on the policy.
-    private func isAwaitingVerdicts(_ callee: Callee) -> Bool {
+    private func isAwaitingPortVerdicts(from callee: CalleeState) -> Bool {
         callee.providers.values.contains { $0.link != nil }
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
     }
 
     /// Returns a callee's ports, each with the most permissive verdict (allow, down or deny) that any of its instances has sent.
-    func mergedPortVerdicts(of name: WorkloadName, in subset: InstanceSubset? = nil) -> [PortVerdicts.Port] {
-        let spoken = sessions(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
+    func mostPermissivePortVerdicts(of name: WorkloadName, in subset: InstanceSubset? = nil)
+        -> [PortAccessDecisions.Port]
+    {
+        let spoken = calleeSessionIDs(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
         guard spoken.count > 1 else { return spoken.first ?? [] }
-        var best: [ServicePort: PortVerdicts.Port] = [:]
+        var best: [ServicePort: PortAccessDecisions.Port] = [:]
         for stated in spoken.joined() {
             if let known = best[stated.port], known.rank <= stated.rank { continue }
             best[stated.port] = stated
@@ -88,20 +93,20 @@ extension SidecarCore {
         return best.values.sorted { $0.port < $1.port }
     }
 
-    func hasReceivedPortVerdicts(_ name: WorkloadName) -> Bool {
+    func hasPortVerdictsFromAnyInstance(of name: WorkloadName) -> Bool {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
     /// How far the discovery of a set of peers has progressed, such as the callees for which `calls` lists no ports. The cases
     /// mean: finished, no instance announced yet, and connecting to an announced instance.
-    package enum DiscoveryProgress: Comparable { case complete, unannounced, meeting }
+    package enum PeerDiscoveryProgress: Comparable { case complete, unannounced, meeting }
 
-    package var calleeDiscovery: DiscoveryProgress {
+    package var calleeDiscovery: PeerDiscoveryProgress {
         // If this workload calls its own instances, ignore that callee until an instance is announced. Otherwise instances that
         // start together would wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
-                && (!isOwnReplicatedWorkload(name) || !callee.providers.isEmpty)
+                && (!isOwnWorkloadWithInstanceAddresses(name) || !callee.providers.isEmpty)
         }.values
         if unknown.isEmpty { return .complete }
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
@@ -109,7 +114,7 @@ extension SidecarCore {
 
     /// Returns whether `name` is this sidecar's own workload and its instances have individual addresses. As a callee, the name
     /// then refers to the other instances.
-    func isOwnReplicatedWorkload(_ name: WorkloadName) -> Bool {
+    func isOwnWorkloadWithInstanceAddresses(_ name: WorkloadName) -> Bool {
         statement != nil && name == configuration.workload
     }
 
@@ -117,10 +122,10 @@ extension SidecarCore {
 
     /// Resumes the DNS queries and flows that wait for the callee `name`. They keep waiting while a better instance of the callee
     /// may still respond.
-    mutating func resumeWaitingQueriesAndFlows(_ name: WorkloadName) {
-        guard let callee = callees[name], hasReceivedPortVerdicts(name) else { return }
+    mutating func resumeDNSQueriesAndFlows(waitingFor name: WorkloadName) {
+        guard let callee = callees[name], hasPortVerdictsFromAnyInstance(of: name) else { return }
         if !callee.isSettled {
-            if !isAwaitingVerdicts(callee) || areCalledPortsOpen(callee, name) {
+            if !isAwaitingPortVerdicts(from: callee) || areAllConfiguredPortsOpen(on: callee, named: name) {
                 callees[name]?.isSettled = true
                 timers.remove(.discoveryGrace(name))
             } else if timers[.discoveryGrace(name)] == nil {
@@ -135,16 +140,16 @@ extension SidecarCore {
     /// be delayed until a port opens.
     func isCalleeStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
-            !isOwnReplicatedWorkload(name)
+            !isOwnWorkloadWithInstanceAddresses(name)
         else {
             return false
         }
-        let allowed = mergedPortVerdicts(of: name).filter { $0.verdict == .allow }
+        let allowed = mostPermissivePortVerdicts(of: name).filter { $0.verdict == .allow }
         return !allowed.isEmpty && allowed.allSatisfy(\.isStarting)
     }
 
     mutating func handleDiscoveryTimeout(_ name: WorkloadName) {
-        guard hasReceivedPortVerdicts(name) else { return }
+        guard hasPortVerdictsFromAnyInstance(of: name) else { return }
         callees[name]?.isSettled = true
         if !isCalleeStarting(name) { answerPendingNameQueries(about: name) }
         routeWaitingFlows(for: name)
@@ -152,10 +157,10 @@ extension SidecarCore {
 
     /// Whether all ports that `calls` lists for the callee are open. False if `calls` lists no ports, because any instance may
     /// then report another port.
-    private func areCalledPortsOpen(_ callee: Callee, _ name: WorkloadName) -> Bool {
+    private func areAllConfiguredPortsOpen(on callee: CalleeState, named name: WorkloadName) -> Bool {
         // Return false if the callee has a traffic split, because splitting flows requires knowing all of its versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
-        let open = mergedPortVerdicts(of: name).filter { $0.verdict == .allow && !$0.isStarting }
+        let open = mostPermissivePortVerdicts(of: name).filter { $0.verdict == .allow && !$0.isStarting }
         return numbers.allSatisfy { number in open.contains { $0.port.port == number } }
     }
 
@@ -163,7 +168,7 @@ extension SidecarCore {
 
     /// Tries again to route each flow that is waiting for the callee `name`.
     mutating func routeWaitingFlows(for name: WorkloadName) {
-        guard hasReceivedPortVerdicts(name) else { return }
+        guard hasPortVerdictsFromAnyInstance(of: name) else { return }
         let waiting = callees[name]?.waiting ?? []
         callees[name]?.waiting = []
         for flow in waiting where flows[flow]?.phase == .waiting { assignFlowToInstance(flow) }
@@ -173,30 +178,32 @@ extension SidecarCore {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
         let subset: InstanceSubset? = flow.route.subset
-        if isPortBeingReplaced(flow, of: callee), shouldWaitForReplacement(flow, best?.availability) {
+        if isPortBeingReplaced(flow, of: callee),
+            shouldFlowWaitForReplacement(flow, bestAvailability: best?.availability)
+        {
             callees[flow.workload]?.waiting.append(id)
             return
         }
-        let isComplete = callee.isSettled || !isAwaitingVerdicts(callee)
+        let isComplete = callee.isSettled || !isAwaitingPortVerdicts(from: callee)
         if let best, isComplete || (best.availability == .open && splits[flow.workload] == nil) {
-            if divertToBalancer(id, flow, on: best.link) { return }
+            if divertFlowToHTTPBalancer(id, flow, on: best.link) { return }
             let hasChoice =
                 best.availability == .open && callee.sessions.count > 1 && subset?.isInstance != true
             return startOutboundFlow(id, on: hasChoice ? chooseInstance(for: id) ?? best.link : best.link)
         }
-        if best == nil, let refusal = flow.refusal, !isAwaitingVerdicts(callee),
+        if best == nil, let refusal = flow.refusal, !isAwaitingPortVerdicts(from: callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
         {
-            return cutFlow(id, refusal, notifyPeer: false)
+            return cutFlow(id, reason: refusal, notifyPeer: false)
         }
-        if subset == .ownHost, callee.isSettled, !hasInstance(.ownHost, of: flow.workload) {
-            return cutFlow(id, .unreachable, notifyPeer: false)
+        if subset == .ownHost, callee.isSettled, !hasInstance(in: .ownHost, of: flow.workload) {
+            return cutFlow(id, reason: .unreachable, notifyPeer: false)
         }
         callees[flow.workload]?.waiting.append(id)
     }
 
     /// Whether the callee has several instances, so that a new flow could be retried on another.
-    func hasOtherInstances(_ name: WorkloadName) -> Bool {
+    func hasMultipleInstances(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.count > 1 || callee.providers.count > 1
     }
@@ -204,7 +211,7 @@ extension SidecarCore {
     /// Retries a flow on another instance. The flow must only have been offered, which means that none of its data has been sent.
     mutating func retryOnAnotherInstance(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
-        trackFlowEnd(id, reason)
+        recordFlowEndInStatistics(id, reason: reason)
         flow.permit?.revoke()
         if let stream = flow.stream {
             if notifyPeer { effects.append(.send(link, .reset(stream, reason))) }
@@ -226,9 +233,9 @@ extension SidecarCore {
     /// available.
     mutating func handleAcceptTimeout(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
-        if portAvailability(flow.port, on: link) == .open {
+        if instanceAvailability(forPort: flow.port, onSession: link) == .open {
             links[link]?.liveness.hasUnansweredFlow = true
-            if hasOtherInstances(flow.workload) {
+            if hasMultipleInstances(flow.workload) {
                 log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
             }
         }
@@ -237,19 +244,19 @@ extension SidecarCore {
         var elsewhere = flow
         elsewhere.refusals.insert(link)
         if let best = bestInstance(for: elsewhere),
-            best.availability <= portAvailability(flow.port, on: link) ?? .denied
+            best.availability <= instanceAvailability(forPort: flow.port, onSession: link) ?? .denied
         {
             return retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
         }
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
     }
 
-    mutating func handleStreamOfferFailure(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {
+    mutating func retryFlowAfterFailedOffer(_ id: FlowHandle, onSession link: LinkID, reason: CloseReason) {
         if flows[id]?.link == link { retryOnAnotherInstance(id, reason, notifyPeer: false) }
     }
 }
 
-extension PortVerdicts.Port {
+extension PortAccessDecisions.Port {
     /// The sort order of this verdict. When instances disagree about a port, the caller uses the verdict with the lowest rank.
     fileprivate var rank: Int {
         switch verdict {

@@ -18,9 +18,9 @@ import Workloads
 extension SidecarCore {
     // MARK: Replacement of this instance
 
-    mutating func announceReplacement() {
+    mutating func announceOwnReplacement() {
         isLeaving = true
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     /// The sessions whose peers call this workload.
@@ -28,16 +28,18 @@ extension SidecarCore {
 
     /// Returns whether any inbound connection is so recent that the program may not have accepted or answered it yet. An open
     /// connection to an HTTP port counts as recent at any age, because the caller closes that connection after the last response.
-    package func hasRecentConnection(at now: MonotonicTime) -> Bool {
+    package func hasRecentInboundConnection(at now: MonotonicTime) -> Bool {
         flows.values.contains {
-            SidecarCore.isCallerConnection($0)
+            SidecarCore.isInboundProgramConnection($0)
                 && (now - $0.since < Limits.youngFlowDuration || configuration.isHTTP($0.port))
         }
     }
 
-    package var hasCallerConnection: Bool { flows.values.contains(where: SidecarCore.isCallerConnection) }
+    package var hasCallerConnection: Bool {
+        flows.values.contains(where: SidecarCore.isInboundProgramConnection)
+    }
 
-    private static func isCallerConnection(_ flow: Flow) -> Bool {
+    private static func isInboundProgramConnection(_ flow: Flow) -> Bool {
         flow.direction == .inbound && flow.port.protocol == .tcp && flow.port != .channels
     }
 
@@ -49,21 +51,22 @@ extension SidecarCore {
     /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
     mutating func updatePortsAwaitingReplacement(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(callee.awaited, of: name, in: nil)
+        let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(
+            previous: callee.awaited, of: name, in: nil)
         callees[name]?.awaited = awaited
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) where !subset.isVersion {
             let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(
-                route.awaited, of: name, in: subset)
+                previous: route.awaited, of: name, in: subset)
             callees[name]?.routes.subsets[subset]?.awaited = awaited
         }
     }
 
     private mutating func recomputePortsAwaitingReplacement(
-        _ before: Set<ServicePort>, of name: WorkloadName, in subset: InstanceSubset?
+        previous before: Set<ServicePort>, of name: WorkloadName, in subset: InstanceSubset?
     )
         -> Set<ServicePort>
     {
-        let stated = sessions(of: name, in: subset).flatMap { links[$0]?.verdicts?.ports ?? [] }
+        let stated = calleeSessionIDs(of: name, in: subset).flatMap { links[$0]?.verdicts?.ports ?? [] }
         let left = stated.filter { $0.verdict == .down && $0.isStarting }.map(\.port)
         guard !left.isEmpty || !before.isEmpty else { return before }
         let open = stated.filter { $0.verdict == .allow && !$0.isStarting }.map(\.port)
@@ -77,7 +80,7 @@ extension SidecarCore {
     }
 
     /// Whether the flow's destination port is waiting for a callee instance to be replaced.
-    func isPortBeingReplaced(_ flow: Flow, of callee: Callee) -> Bool {
+    func isPortBeingReplaced(_ flow: Flow, of callee: CalleeState) -> Bool {
         guard let subset = flow.route.subset, !subset.isVersion else {
             return callee.awaited.contains(flow.port)
         }
@@ -85,18 +88,21 @@ extension SidecarCore {
     }
 
     /// Returns whether a flow keeps waiting for a replacement instance, given the best availability among the current instances.
-    func shouldWaitForReplacement(_ flow: Flow, _ availability: Availability?) -> Bool {
+    func shouldFlowWaitForReplacement(_ flow: Flow, bestAvailability availability: PortAvailability?) -> Bool
+    {
         switch availability {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
         // Keep waiting if no instance lists the port. With port discovery, an instance doesn't list a port until its program
         // opens that port.
         case .denied?:
-            !mergedPortVerdicts(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
+            !mostPermissivePortVerdicts(of: flow.workload, in: flow.route.subset).contains {
+                $0.port == flow.port
+            }
         }
     }
 
-    mutating func handleReplacementTimeout(_ name: WorkloadName, _ subset: InstanceSubset?) {
+    mutating func stopWaitingForReplacement(of name: WorkloadName, in subset: InstanceSubset?) {
         if let subset {
             callees[name]?.routes.subsets[subset]?.awaited = []
         } else {

@@ -6,20 +6,22 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    mutating func handleLinkEstablished(_ id: LinkID, _ session: SessionPeer, _ path: SessionConnectionPath) {
+    mutating func handleSessionEstablished(
+        _ id: LinkID, peer session: SessionPeer, connectionPath path: SessionConnectionKind
+    ) {
         guard !isStopping, let subject = PolicySubject(session.certificate, issuer: session.issuer),
             trustError(of: session) == nil
-        else { return rejectSession(id, .untrusted) }
-        guard !isOwnCertificateExpired else { return rejectSession(id, .expiry) }
+        else { return rejectNewSession(id, reason: .untrusted) }
+        guard !isOwnCertificateExpired else { return rejectNewSession(id, reason: .expiry) }
         let workload = subject.workload
         if authorizer.isRevoked(subject) || authorizer.isOwnCertificateRevoked {
             log(.warning, "session with \(workload) refused: the certificate is revoked")
-            return rejectSession(id, .revocation)
+            return rejectNewSession(id, reason: .revocation)
         }
-        let rival = duplicateSession(of: id, session)
+        let rival = findDuplicateSession(of: id, peer: session)
         let dialled = dialledInstance(of: id)
-        clearPendingDial(id, dialled)
-        var link = Link(phase: .established, establishedAt: now.monotonic)
+        clearPendingDial(connection: id, to: dialled)
+        var link = PeerConnectionState(phase: .established, establishedAt: now.monotonic)
         if let (name, instance) = dialled {
             link.earlierFailures = callees[name]?.providers[instance]?.failures ?? 0
             callees[name]?.providers[instance]?.failures = 0
@@ -28,7 +30,7 @@ extension SidecarCore {
         link.liveness.lastReceivedAt = now.monotonic
         link.initialAddresses.own = endpoints.addresses
         if let (name, instance) = dialled ?? instanceExpectedToCallBack(on: id) {
-            link.obstacle = directPathFailureReason(to: instance, of: name, path)
+            link.obstacle = describeWhyDirectPathFailed(to: instance, of: name, currentPath: path)
             cancelOtherConnectionAttempts(besides: id, to: instance, of: name)
         }
         timers.remove(.callbackTimeout(id))
@@ -44,29 +46,29 @@ extension SidecarCore {
         timers.set(.lease(id), at: now.monotonic + Limits.lease)
         schedulePeerExpiry(of: id)
         if let statement { effects.append(.send(id, .instance(statement))) }
-        sendPolicyHeads(on: id)
-        sendTrustBundleSequence(on: id)
+        sendPolicyVersions(on: id)
+        sendTrustBundleSequenceNumber(on: id)
         if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
         log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
         scheduleDirectPathRetry(for: id)
-        if let rival, isBetterPath(path, than: rival) {
-            retireSession(rival, inFavourOf: id, or: rival)
-        } else if let rival, isOlderSessionPresumedDead(rival), links[rival]?.replicaPermit != nil {
+        if let rival, isUpgradeFromRelayedPath(path, replacing: rival) {
+            retireDuplicateSession(rival, among: id, and: rival)
+        } else if let rival, isDuplicateSessionPresumedDead(rival), links[rival]?.replicaPermit != nil {
             // The old session carries state replication. Keep that session open, so that replication continues until the new
             // session is authorized.
-            retireSession(rival, inFavourOf: id, or: rival)
-        } else if let rival, isOlderSessionPresumedDead(rival) {
-            failOver(rival, to: id)
+            retireDuplicateSession(rival, among: id, and: rival)
+        } else if let rival, isDuplicateSessionPresumedDead(rival) {
+            failOverSession(from: rival, to: id)
         } else if let rival {
-            retireSession(sessionToRetire(between: id, and: rival), inFavourOf: id, or: rival)
+            retireDuplicateSession(sessionToRetire(between: id, and: rival), among: id, and: rival)
         } else if callees[workload] != nil {
-            useSession(id, for: workload)
+            useSessionForCallee(id, for: workload)
         }
         reauthorizeReplicas()
     }
 
     /// Returns another active session with the same instance.
-    private func duplicateSession(of id: LinkID, _ session: SessionPeer) -> LinkID? {
+    private func findDuplicateSession(of id: LinkID, peer session: SessionPeer) -> LinkID? {
         links.first {
             $0.key != id && !$0.value.isRetired
                 && $0.value.session?.certificate.instance == session.certificate.instance
@@ -76,7 +78,7 @@ extension SidecarCore {
 
     /// Returns whether the older of two sessions with the same instance is presumed dead. That is the case if the session doesn't
     /// respond, or is too old to result from both sides dialling at once.
-    private func isOlderSessionPresumedDead(_ rival: LinkID) -> Bool {
+    private func isDuplicateSessionPresumedDead(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
     }
@@ -87,17 +89,17 @@ extension SidecarCore {
         guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
             return new
         }
-        if isBetterPath(links[old]?.path ?? .direct, than: new) { return new }
-        func initiatorPublicKey(_ session: SessionPeer) -> [UInt8] {
+        if isUpgradeFromRelayedPath(links[old]?.path ?? .direct, replacing: new) { return new }
+        func initiatorStaticKey(_ session: SessionPeer) -> [UInt8] {
             session.isInitiator ? credential.staticKey.publicKey.bytes : session.staticKey.bytes
         }
-        return initiatorPublicKey(first).lexicographicallyPrecedes(initiatorPublicKey(second)) ? new : old
+        return initiatorStaticKey(first).lexicographicallyPrecedes(initiatorStaticKey(second)) ? new : old
     }
 
     /// Stops opening flows on the session `loser`, and closes that session once it has no flows. The winner is whichever of
     /// `first` and `second` isn't `loser`. Open flows continue, and the peer may open more flows on `loser` until it sees the
     /// winner.
-    mutating func retireSession(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
+    mutating func retireDuplicateSession(_ loser: LinkID, among first: LinkID, and second: LinkID) {
         let winner = loser == first ? second : first
         links[loser]?.isRetired = true
         timers.set(.retirement(loser), at: now.monotonic + Limits.simultaneousDial)
@@ -118,10 +120,10 @@ extension SidecarCore {
                 callees[name]?.sessions[index] = new
             }
         }
-        useSession(new, for: name)
+        useSessionForCallee(new, for: name)
     }
 
-    mutating func closeRetiredSessionIfIdle(_ id: LinkID) {
+    mutating func closeRetiredSessionIfNoFlows(_ id: LinkID) {
         guard let link = links[id], link.isRetired else { return }
         guard link.flows.isEmpty else {
             return timers.set(.retirement(id), at: now.monotonic + Limits.simultaneousDial)
@@ -130,28 +132,28 @@ extension SidecarCore {
     }
 
     /// Refuses a session before it is in use.
-    private mutating func rejectSession(_ id: LinkID, _ reason: CloseReason) {
+    private mutating func rejectNewSession(_ id: LinkID, reason: CloseReason) {
         effects.append(.closeLink(id, reason))
         let dialled = dialledInstance(of: id)
         handleReplicaLinkClosed(id)
         links[id] = nil
-        clearPendingDial(id, dialled)
+        clearPendingDial(connection: id, to: dialled)
         guard let dialled else { return }
         scheduleRedial(dialled.name, dialled.instance)
-        resumeWaitingQueriesAndFlows(dialled.name)
+        resumeDNSQueriesAndFlows(waitingFor: dialled.name)
     }
 
     /// Makes a session available for flows to `name`.
-    mutating func useSession(_ id: LinkID, for name: WorkloadName) {
+    mutating func useSessionForCallee(_ id: LinkID, for name: WorkloadName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
-        assignPeerInstanceAddress(tag: links[id]?.route.statement?.tag, workload: name)
+        assignVIPToPeerInstance(tag: links[id]?.route.statement?.tag, workload: name)
         callees[name]?.problem = nil
         callees[name]?.isWanted = true
-        sendCalledPorts(on: id, to: name)
+        sendCalledPorts(onNewSession: id, toCallee: name)
     }
 
-    mutating func handleLinkRenewed(_ id: LinkID, _ session: SessionPeer) {
+    mutating func handlePeerReauthenticated(on id: LinkID, peer session: SessionPeer) {
         guard links[id]?.peer != nil else { return }
         guard trustError(of: session) == nil else { return closeSession(id, .untrusted) }
         links[id]?.session = session
@@ -161,14 +163,14 @@ extension SidecarCore {
             if authorizer.isRevoked(subject) { return closeSession(id, .revocation) }
         }
         schedulePeerExpiry(of: id)
-        authorizer.invalidatePermits()
+        authorizer.invalidateAllFlowPermits()
         reauthorizeFlows()
     }
 
-    mutating func handleLinkClosed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
+    mutating func handleSessionClosed(_ id: LinkID, reason: CloseReason, detail: String) {
         guard let link = links[id] else { return }
         let name = dialledInstance(of: id)?.name ?? link.peer?.workload
-        let failures = earlierDialFailureCount(for: id)
+        let failures = consecutiveDialFailures(for: id)
         // A vanished peer is redialled while it is announced, so log only the 1st, 2nd, 4th, 8th … failure.
         if failures & (failures &+ 1) == 0 {
             let times = failures == 0 ? "" : " (\(failures + 1) consecutive failures)"
@@ -190,7 +192,7 @@ extension SidecarCore {
     }
 
     /// The number of earlier failed dials to the same instance; 0 for an established session.
-    private func earlierDialFailureCount(for id: LinkID) -> UInt64 {
+    private func consecutiveDialFailures(for id: LinkID) -> UInt64 {
         switch links[id]?.phase {
         case .dialling(let name, let instance)?: callees[name]?.providers[instance]?.failures ?? 0
         case .diallingReplica(let instance)?: replicas[instance]?.failures ?? 0
@@ -209,7 +211,9 @@ extension SidecarCore {
         guard let link = links[id] else { return }
         let carried = link.flows.values.sorted()
         let offered = carried.filter { flows[$0]?.isOffered == true }
-        for flow in carried where flows[flow]?.isOffered != true { cutFlow(flow, reason, notifyPeer: false) }
+        for flow in carried where flows[flow]?.isOffered != true {
+            cutFlow(flow, reason: reason, notifyPeer: false)
+        }
         handleReplicaLinkClosed(id)
         let dialled = dialledInstance(of: id)
         links[id] = nil
@@ -219,28 +223,28 @@ extension SidecarCore {
         timers.remove(.directPathRetry(id))
         timers.remove(.callbackTimeout(id))
         timers.remove(.livenessProbe(id))
-        reactivateRetiredSession(insteadOf: link)
+        reactivateReplacedSession(afterClosing: link)
         removePolicySource(.link(id))
-        clearPendingDial(id, dialled)
+        clearPendingDial(connection: id, to: dialled)
         if let dialled { scheduleRedial(dialled.name, dialled.instance) }
         if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
             callees[name]?.sessions.removeAll { $0 == id }
             updatePortsAwaitingReplacement(of: name)
-            stopAwaitingPortQueryReply(from: id, name)
-            if !hasReceivedPortVerdicts(name) { callees[name]?.isSettled = false }
+            stopAwaitingPortQueryReply(from: id, callee: name)
+            if !hasPortVerdictsFromAnyInstance(of: name) { callees[name]?.isSettled = false }
             if let instance = link.session?.certificate.instance { scheduleRedial(name, instance) }
             refreshListeners(of: name)
-            connectToCallee(name)
+            connectToCalleeInstances(of: name)
         }
         // Move each flow that has sent no data yet to another instance, or queue it for the next session.
         for flow in offered { retryOnAnotherInstance(flow, reason, notifyPeer: false) }
-        if let name = dialled?.name ?? link.peer?.workload { resumeWaitingQueriesAndFlows(name) }
+        if let name = dialled?.name ?? link.peer?.workload { resumeDNSQueriesAndFlows(waitingFor: name) }
         reauthorizeReplicas()
     }
 
     // MARK: Policy heads and session leases
 
-    mutating func sendPolicyHeads(on id: LinkID) {
+    mutating func sendPolicyVersions(on id: LinkID) {
         guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
         // If policies conflict, send each policy's head (version identifier), so that a peer that has only one of the policies
         // learns about the others.
@@ -248,16 +252,16 @@ extension SidecarCore {
         timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
     }
 
-    private mutating func handlePeerPolicyHead(_ head: PolicyEpochAndHash, on id: LinkID) {
+    private mutating func handlePeerPolicyVersion(_ head: PolicyEpochAndHash, on id: LinkID) {
         links[id]?.peer?.head = head
         links[id]?.peer?.statedAt = now.monotonic
-        renewLeaseIfPoliciesMatch(on: head, statedAt: now.monotonic, on: id)
-        handlePolicyHead(head, by: .link(id))
-        reauthorizeReplicas(afterHeadOn: id)
-        if let name = links[id]?.peer?.workload { resumeWaitingQueriesAndFlows(name) }
+        renewLeaseIfPoliciesMatch(peerHead: head, statedAt: now.monotonic, on: id)
+        handleReportedPolicyHead(head, from: .link(id))
+        reauthorizeReplicas(afterPolicyHeadOn: id)
+        if let name = links[id]?.peer?.workload { resumeDNSQueriesAndFlows(waitingFor: name) }
     }
 
-    mutating func handleLeaseExpiry(_ id: LinkID) {
+    mutating func handleSessionLeaseExpiry(_ id: LinkID) {
         guard let link = links[id] else { return }
         log(
             .warning,
@@ -271,20 +275,21 @@ extension SidecarCore {
 
     mutating func handleFrame(_ frame: ControlFrame, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
-        recordActivity(from: id)
+        recordPeerActivity(on: id)
         switch frame {
-        case .head(let head): handlePeerPolicyHead(head, on: id)
-        case .policy(.head(let head)): handlePeerPolicyHead(head, on: id)
+        case .head(let head): handlePeerPolicyVersion(head, on: id)
+        case .policy(.head(let head)): handlePeerPolicyVersion(head, on: id)
         case .policy(let message): handlePolicyMessage(message, from: .link(id))
         case .instance(let statement): handleInstanceAddressInfo(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // Ignore these frames. The connection layer below the core handles them itself, as it does datagrams.
         case .port, .socket, .account, .borrows, .finishesStreams: break
-        case .calls(let interest): handleCalledPorts(interest, queryNumber: nil, on: id)
-        case .ask(let interest, let question): handleCalledPorts(interest, queryNumber: question, on: id)
+        case .calls(let interest): handleCallerPortRequest(interest, queryNumber: nil, on: id)
+        case .ask(let interest, let question):
+            handleCallerPortRequest(interest, queryNumber: question, on: id)
         case .verdicts(let verdicts):
             if isDomainStore, let peer = replicaID(on: id) { recordReplicaReply(from: peer, on: id) }
-            handlePortVerdicts(verdicts, on: id)
+            handleCalleePortVerdicts(verdicts, on: id)
         case .accepted(let stream): handleStreamAccepted(stream, on: id)
         case .reset(let stream, let reason): handlePeerReset(stream, reason, on: id)
         case .goodbye(let reason):
@@ -296,36 +301,37 @@ extension SidecarCore {
 
     // MARK: Sending port verdicts to callers
 
-    private mutating func handleCalledPorts(
-        _ interest: CalledPorts, queryNumber question: UInt64?, on id: LinkID
+    private mutating func handleCallerPortRequest(
+        _ interest: CallerDeclaredPorts, queryNumber question: UInt64?, on id: LinkID
     ) {
         links[id]?.interest = interest
-        assignCallerSequenceNumber(id)
+        numberCallerSessionIfNeeded(id)
         links[id]?.sentVerdicts = nil
         if let question, question > 0 || links[id]?.question == nil {
-            links[id]?.question = Link.PortQuery(number: question)
+            links[id]?.question = PeerConnectionState.ListeningPortsQuery(number: question)
         }
         requestPortScan()
-        probeClosedPorts()
+        probeDownAndStartingPorts()
         // If the caller sent a port query, delay the verdicts, because a query must be answered from a fresh port scan.
-        if question == nil { sendVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
+        if question == nil { sendPortVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
     }
 
-    mutating func answerPortQuery(by id: LinkID) {
+    mutating func answerPortQueryAfterScan(on id: LinkID) {
         links[id]?.question?.isSeen = true
-        sendVerdicts(on: id)
+        sendPortVerdicts(on: id)
     }
 
     /// Sends a caller its verdicts (allow, deny or down for each port) if they have changed or the caller has a pending port query.
-    mutating func sendVerdicts(on id: LinkID) {
+    mutating func sendPortVerdicts(on id: LinkID) {
         guard let link = links[id], let peer = link.peer, let interest = link.interest,
             let head = policyHead, !isAwaitingPorts
         else { return }
-        let ports = portsRequested(by: interest).map { port in
-            let decision = authorizer.mayServe(peer, port: port, at: now)
+        let ports = servicePorts(matching: interest).map { port in
+            let decision = authorizer.authorizeInboundByConfigAndPolicy(from: peer, port: port, at: now)
             let isDown = isWithheld || isLeaving || downPorts.contains(port)
-            let verdict: PortVerdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
-            var stated = PortVerdicts.Port(
+            let verdict: PortAccessDecisions.AccessDecision =
+                decision.isAllowed ? (isDown ? .down : .allow) : .deny
+            var stated = PortAccessDecisions.Port(
                 port: port, verdict: verdict, rule: decision.rule,
                 isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving,
                 http: verdict == .deny ? nil : configuration.httpProtocol(of: port))
@@ -333,23 +339,25 @@ extension SidecarCore {
             stated.balancesByConnection = stated.http != nil && configuration.balancesByConnection(port)
             return stated
         }
-        let load = ownLoadReport(for: link)
+        let load = currentLoadReport(for: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
                 || load.differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
-        let verdicts = PortVerdicts(
+        let verdicts = PortAccessDecisions(
             head: head, decisionEpoch: decisionEpoch.number, ports: ports, load: load, question: question)
         links[id]?.sentVerdicts = verdicts
         if question != nil { links[id]?.question = nil }
         for port in ports where port.verdict == .deny {
-            recordDeniedPort(port.port, rule: port.rule, on: id, .inbound, epoch: verdicts.decisionEpoch)
+            writeDeniedPortRecordOnce(
+                port.port, rule: port.rule, on: id, direction: .inbound, decisionEpoch: verdicts.decisionEpoch
+            )
         }
         effects.append(.send(id, .verdicts(verdicts)))
     }
 
-    private func portsRequested(by interest: CalledPorts) -> [ServicePort] {
+    private func servicePorts(matching interest: CallerDeclaredPorts) -> [ServicePort] {
         switch interest {
         case .anyPort: return servedPorts.sorted()
         case .ports(let numbers):
@@ -360,13 +368,13 @@ extension SidecarCore {
         }
     }
 
-    mutating func sendAllVerdicts() {
-        for id in links.keys.sorted() { sendVerdicts(on: id) }
+    mutating func sendPortVerdictsToAllCallers() {
+        for id in links.keys.sorted() { sendPortVerdicts(on: id) }
     }
 
     // MARK: Receiving port verdicts from callees
 
-    private mutating func handlePortVerdicts(_ verdicts: PortVerdicts, on id: LinkID) {
+    private mutating func handleCalleePortVerdicts(_ verdicts: PortAccessDecisions, on id: LinkID) {
         guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
             callee.sessions.contains(id)
         else { return }
@@ -374,32 +382,35 @@ extension SidecarCore {
         links[id]?.verdicts = verdicts
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
         handleLoadReport(verdicts.load, on: id)
-        let open = mergedPortVerdicts(of: name).filter { $0.verdict != .deny }.map(\.port)
+        let open = mostPermissivePortVerdicts(of: name).filter { $0.verdict != .deny }.map(\.port)
         // Write flow records for denied ports here only if the I/O layer can't report refused connections. If it can, the record
         // is written when the program tries to connect to the port.
         for port in verdicts.ports
-        where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
+        where port.verdict == .deny && callee.interest.includesPort(port.port) && !open.contains(port.port)
             && !seesRefusedDials
         {
-            recordDeniedPort(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
+            writeDeniedPortRecordOnce(
+                port.port, rule: port.rule, on: id, direction: .outbound,
+                decisionEpoch: verdicts.decisionEpoch)
         }
         updatePortsAwaitingReplacement(of: name)
         refreshListeners(of: name)
         let stillOpen = Set(verdicts.ports.filter { $0.verdict != .deny }.map(\.port))
         if !lost.isSubset(of: stillOpen) {
-            authorizer.invalidatePermits()
+            authorizer.invalidateAllFlowPermits()
             reauthorizeFlows()
         }
-        handlePortQueryReply(verdicts.question, by: id, name)
-        releaseReadyInstanceDials()
+        handlePortQueryReply(queryNumber: verdicts.question, from: id, callee: name)
+        resumeDialsToReadyInstances()
         // Dial further instances if this instance allows no port, because such an instance doesn't count toward the session limit.
-        if allowsNoPorts(id) { connectToCallee(name) }
-        resumeWaitingQueriesAndFlows(name)
+        if instanceAllowsNoPorts(onSession: id) { connectToCalleeInstances(of: name) }
+        resumeDNSQueriesAndFlows(waitingFor: name)
     }
 
     /// Writes a flow record for a denied port, at most once per port, session and decision epoch (version of the authorization inputs).
-    private mutating func recordDeniedPort(
-        _ port: ServicePort, rule: String, on id: LinkID, _ direction: FlowDirection, epoch: UInt64
+    private mutating func writeDeniedPortRecordOnce(
+        _ port: ServicePort, rule: String, on id: LinkID, direction: FlowDirection,
+        decisionEpoch epoch: UInt64
     ) {
         guard var link = links[id], let peer = link.peer?.workload else { return }
         if link.deniedEpoch != epoch {

@@ -25,7 +25,7 @@ extension SidecarCore {
         /// Whether a probe has been sent.
         var isAsked = false
         /// The byte counts of the session's flows at the last check.
-        var byteCounts = ByteCounts()
+        var byteCounts = SessionByteCounts()
         /// The number of times that the wait for a reply was extended because flow data was being transferred.
         var delays = 0
         /// Whether the probe has timed out.
@@ -34,7 +34,7 @@ extension SidecarCore {
         var hasUnansweredFlow = false
     }
 
-    struct ByteCounts {
+    struct SessionByteCounts {
         var sent: UInt64 = 0
         var received: UInt64 = 0
     }
@@ -53,12 +53,12 @@ extension SidecarCore {
             || now.monotonic - liveness.lastReceivedAt > Limits.sessionIdleThreshold
     }
 
-    mutating func recordActivity(from id: LinkID) {
+    mutating func recordPeerActivity(on id: LinkID) {
         links.modifyValue(id) { [now] in $0.liveness = SessionLiveness(lastReceivedAt: now.monotonic) }
     }
 
     /// Starts waiting for a reply, because a flow is opening on the session.
-    mutating func startAwaitingPeerReply(on id: LinkID) {
+    mutating func startPeerReplyTimeout(on id: LinkID) {
         guard links[id]?.liveness.awaitedSince == nil else { return }
         if isSessionIdle(id) { return sendLivenessProbe(on: id) }
         links.modifyValue(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
@@ -72,9 +72,9 @@ extension SidecarCore {
         var liveness = link.liveness
         liveness.awaitedSince = now.monotonic
         liveness.isAsked = true
-        liveness.byteCounts = byteCounts(on: link)
+        liveness.byteCounts = totalFlowByteCounts(on: link)
         links[id]?.liveness = liveness
-        sendPortQuery(id, callee.interest, 0)
+        sendPortQuery(on: id, calledPorts: callee.interest, queryNumber: 0)
         timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeTimeout)
     }
 
@@ -89,7 +89,7 @@ extension SidecarCore {
         // be filling kernel buffers, so sending alone earns a limited number of extensions. A peer on an earlier release gets
         // more extensions, because such a peer closes this session when a new session arrives.
         let before = link.liveness.byteCounts
-        let after = byteCounts(on: link)
+        let after = totalFlowByteCounts(on: link)
         let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
         let delaysMaximum = link.supportsPortQueries ? 2 : 6
         if after.received != before.received || isFull && link.liveness.delays < delaysMaximum {
@@ -100,8 +100,8 @@ extension SidecarCore {
         markUnresponsive(id)
     }
 
-    private func byteCounts(on link: Link) -> ByteCounts {
-        var byteCounts = ByteCounts()
+    private func totalFlowByteCounts(on link: PeerConnectionState) -> SessionByteCounts {
+        var byteCounts = SessionByteCounts()
         for flow in link.flows.values {
             guard let permit = flows[flow]?.permit else { continue }
             byteCounts.sent &+= permit.bytesSent
@@ -116,21 +116,21 @@ extension SidecarCore {
         else { return }
         links[id]?.liveness.isUnresponsive = true
         if link.isRetired {
-            // If the session was already unresponsive before this timeout, the grace period that `failOver` started has now expired.
-            if link.liveness.isUnresponsive { cutOpeningFlows(on: link) }
-            return closeSessionIfAddressesChanged(id)
+            // If the session was already unresponsive before this timeout, the grace period that `failOverSession` started has now expired.
+            if link.liveness.isUnresponsive { cutFlowsStillOpening(on: link) }
+            return closeSessionIfUnrecoverable(id)
         }
         log(.info, "session with \(name) is not responding; reconnecting")
         timers.remove(.redial(name, instance))
-        connectToCallee(name)
+        connectToCalleeInstances(of: name)
     }
 
     // MARK: Failover
 
     /// Retires the session `old` in favor of `new`. If `old` is unresponsive, also retries its offered flows (those that still
     /// hold back their data) elsewhere.
-    mutating func failOver(_ old: LinkID, to new: LinkID) {
-        retireSession(old, inFavourOf: new, or: old)
+    mutating func failOverSession(from old: LinkID, to new: LinkID) {
+        retireDuplicateSession(old, among: new, and: old)
         guard let link = links[old], link.liveness.isUnresponsive else { return }
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound else { continue }
@@ -138,24 +138,24 @@ extension SidecarCore {
                 retryOnAnotherInstance(id, .unreachable, notifyPeer: true)
             } else if flow.port.protocol == .udp {
                 // Close a UDP flow instead of moving it, because the program's next datagram creates a new flow.
-                cutFlow(id, .sessionLost, notifyPeer: true)
+                cutFlow(id, reason: .sessionLost, notifyPeer: true)
             }
         }
         // Give the old session a grace period. A peer that was merely paused replies on both sessions, and either reply may
         // arrive first.
         timers.set(.livenessProbe(old), at: now.monotonic + Limits.livenessProbeDelay)
-        closeSessionIfAddressesChanged(old)
+        closeSessionIfUnrecoverable(old)
     }
 
     /// Closes the session's outbound flows that are still opening. The calling programs can reconnect over the newer session.
-    private mutating func cutOpeningFlows(on link: Link) {
+    private mutating func cutFlowsStillOpening(on link: PeerConnectionState) {
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
-            cutFlow(id, .sessionLost, notifyPeer: true)
+            cutFlow(id, reason: .sessionLost, notifyPeer: true)
         }
     }
 
-    private mutating func closeSessionIfAddressesChanged(_ id: LinkID) {
+    private mutating func closeSessionIfUnrecoverable(_ id: LinkID) {
         guard let link = links[id], link.isRetired, link.liveness.isUnresponsive,
             haveSessionAddressesChanged(link)
         else {
@@ -164,7 +164,7 @@ extension SidecarCore {
         closeSession(id, .sessionLost)
     }
 
-    private func haveSessionAddressesChanged(_ link: Link) -> Bool {
+    private func haveSessionAddressesChanged(_ link: PeerConnectionState) -> Bool {
         let instance = link.session?.certificate.instance
         let provider = instance.flatMap { id in link.peer.flatMap { callees[$0.workload]?.providers[id] } }
         func haveAllAddressesChanged(_ then: Set<IPAddress>, _ now: Set<IPAddress>) -> Bool {
@@ -190,7 +190,7 @@ extension SidecarCore {
                 link.peer?.workload == name
             else { continue }
             if link.isRetired, link.liveness.isUnresponsive {
-                closeSessionIfAddressesChanged(id)
+                closeSessionIfUnrecoverable(id)
             } else {
                 sendLivenessProbe(on: id)
             }
@@ -198,18 +198,18 @@ extension SidecarCore {
     }
 
     /// Probes and redials all callees after this host's addresses have changed.
-    mutating func handleHostAddressChange() {
+    mutating func handleOwnAddressChange() {
         for name in callees.keys.sorted() {
             let instances = callees[name]?.providers.keys.sorted {
                 $0.bytes.lexicographicallyPrecedes($1.bytes)
             }
             for instance in instances ?? [] { handleInstanceAddressChange(instance, name) }
-            connectToCallee(name)
+            connectToCalleeInstances(of: name)
         }
     }
 }
 
-extension SidecarCore.OwnEndpoints {
+extension SidecarCore.OwnReachableEndpoints {
     /// This host's own addresses.
     var addresses: Set<IPAddress> {
         Set(all.filter { !relays.contains($0) && !$0.address.isLoopback }.map(\.address))

@@ -12,7 +12,7 @@ extension SidecarCore {
             let places = srvTargets(named: question.name)
             if !places.isEmpty { return effects.append(.answer(query, .services(places))) }
         }
-        if let answer = groupNameAnswer(for: question, query) {
+        if let answer = resolveWorkloadGroupName(question, queryID: query) {
             return effects.append(.answer(query, answer))
         }
         let spoken: String = question.name
@@ -30,22 +30,22 @@ extension SidecarCore {
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address) where !isInMesh(address):
-            effects.append(.answer(query, reverseDNSAnswer(question, about: address)))
+            effects.append(.answer(query, answerToExternalReverseQuery(question, about: address)))
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
             if configuration.hasState, address == ranges.own.stateEndpoint.address {
                 return effects.append(.answer(query, .pointer(MeshDNSNames.state)))
             }
-            effects.append(.answer(query, meshReverseDNSAnswer(to: address)))
+            effects.append(.answer(query, resolveVirtualAddressToName(address)))
         case .outside:
-            guard spoken == question.name, !egress.isHostListed(spoken),
+            guard spoken == question.name, !egress.isHostListedInEgress(spoken),
                 let (name, subject) = parseInstanceDNSName(spoken, query)
             else { return handleExternalQuery(query, question) }
             handleNameQuery(query, question, about: name, subject)
         }
     }
 
-    private mutating func meshReverseDNSAnswer(to address: IPAddress) -> NameServiceAnswer {
+    private mutating func resolveVirtualAddressToName(_ address: IPAddress) -> NameServiceAnswer {
         guard let asked = addresses?.ipv4Address(for: address), let workload = addresses?.workload(at: asked)
         else {
             return .nameError
@@ -73,7 +73,7 @@ extension SidecarCore {
         case .host(let host): return host
         case .address, .service, nil: break
         }
-        guard !name.contains("."), !egress.isHostListed(name) else { return name }
+        guard !name.contains("."), !egress.isHostListedInEgress(name) else { return name }
         let full = name + ".mesh"
         if configuration.hasState, full == MeshDNSNames.state { return full }
         if case .workload(let workload) = MeshDNSNames.parse(
@@ -82,7 +82,7 @@ extension SidecarCore {
         {
             return full
         }
-        return searchDomains.lazy.map { "\(name).\($0)" }.first(where: egress.isHostListed) ?? name
+        return searchDomains.lazy.map { "\(name).\($0)" }.first(where: egress.isHostListedInEgress) ?? name
     }
 
     /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
@@ -106,7 +106,9 @@ extension SidecarCore {
     /// Resolves the name of a group of workloads, such as `db` for the members `db-0.db` and `db-1.db`. The answer has the
     /// addresses of the members with open ports, and of this workload if it is a member. Returns nil for other names, for query
     /// types that get no address, or if no member is known yet.
-    private func groupNameAnswer(for question: NameServiceQuery, _ query: DNSQueryID) -> NameServiceAnswer? {
+    private func resolveWorkloadGroupName(_ question: NameServiceQuery, queryID query: DNSQueryID)
+        -> NameServiceAnswer?
+    {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
         let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
         guard question.kind == .a || wantsV6, targets.count > 1, let addresses else { return nil }
@@ -143,7 +145,7 @@ extension SidecarCore {
         _ subject: PendingNameQuery.QueriedName
     ) {
         guard isKnownWorkload(name) else {
-            recordRefusedWorkloadName(name, question)
+            recordRefusedWorkloadDNSQuery(for: name, query: question)
             return effects.append(.answer(query, .nameError))
         }
         guard question.kind == .a || (question.kind == .aaaa && hasIPv6 && !question.isPaired) else {
@@ -151,7 +153,7 @@ extension SidecarCore {
         }
         let held = PendingNameQuery(name: name, subject: subject, wantsV6: question.kind == .aaaa)
         guard let callee = callees[name], !callee.isSettled || isCalleeStarting(name),
-            !isOwnReplicatedWorkload(name) || !callee.providers.isEmpty
+            !isOwnWorkloadWithInstanceAddresses(name) || !callee.providers.isEmpty
         else {
             return answerNameQuery(query, held)
         }
@@ -166,7 +168,7 @@ extension SidecarCore {
         callees[name]?.queries.append(query)
         queries[query] = held
         timers.set(.query(query), at: max(now.monotonic, since + Limits.queryHold))
-        startUsingCallee(name)
+        subscribeAndConnectToCallee(name)
     }
 
     private mutating func answerNameQuery(_ query: DNSQueryID, _ held: PendingNameQuery) {
@@ -177,10 +179,10 @@ extension SidecarCore {
             if resolvesToAllInstances(spoken, of: name) { found = instanceAddresses(of: name, query) }
         case .list: found = instanceAddresses(of: name, query)
         case .version(let version):
-            guard hasInstance(.version(version), of: name) else {
+            guard hasInstance(in: .version(version), of: name) else {
                 return effects.append(.answer(query, .nameError))
             }
-            guard let address = assignVersionAddress(version, of: name) else {
+            guard let address = getOrAssignAddress(forVersion: version, of: name) else {
                 return effects.append(.answer(query, .serverFailure))
             }
             found = [address]
@@ -207,7 +209,7 @@ extension SidecarCore {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
         }
-        return (isOwnReplicatedWorkload(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
+        return (isOwnWorkloadWithInstanceAddresses(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
     }
 
     mutating func answerPendingNameQueries(about name: WorkloadName) {
@@ -233,14 +235,14 @@ extension SidecarCore {
     /// Opens and closes the listeners on a callee's address to match the callee's verdicts (which ports it allows).
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let wanted = isStopping ? [] : desiredListenerPorts(of: callee, name).union(callee.awaited)
-        changeListeners(at: callee.address, from: callee.listeners, to: wanted)
+        let wanted = isStopping ? [] : portsThatNeedListeners(for: callee, named: name).union(callee.awaited)
+        openAndCloseListeners(at: callee.address, from: callee.listeners, to: wanted)
         callees[name]?.listeners = wanted
-        refreshSubsetListeners(of: name)
+        syncSubsetListenersWithVerdicts(of: name)
     }
 
     /// Updates the listeners on an address, its alias and its IPv6 equivalent.
-    mutating func changeListeners(
+    mutating func openAndCloseListeners(
         at address: UInt32, from open: Set<ServicePort>, to wanted: Set<ServicePort>
     ) {
         guard open != wanted else { return }
@@ -278,15 +280,16 @@ extension SidecarCore {
         }
     }
 
-    private func desiredListenerPorts(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
-        if hasReceivedPortVerdicts(name) {
+    private func portsThatNeedListeners(for callee: CalleeState, named name: WorkloadName) -> Set<ServicePort>
+    {
+        if hasPortVerdictsFromAnyInstance(of: name) {
             // If `calls` lists no port for the callee, open no listener for a port that the callee's program hasn't opened yet.
             // Connections to that port are then refused. An existing listener stays open while another instance starts.
-            let reported = mergedPortVerdicts(of: name).filter { stated in
+            let reported = mostPermissivePortVerdicts(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
             }
-            return Set(reported.map(\.port).filter(callee.interest.covers))
+            return Set(reported.map(\.port).filter(callee.interest.includesPort))
         }
         // Until verdicts arrive, only configured ports have listeners, and their flows wait.
         guard case .ports(let ports) = callee.interest else { return [] }
@@ -294,15 +297,15 @@ extension SidecarCore {
     }
 
     /// Assigns each configured callee an address, and opens listeners for its configured ports.
-    mutating func setUpCallees() {
+    mutating func setUpCalleeAddressesAndListeners() {
         guard addresses != nil else { return }
         var hasNew = false
         for (name, interest) in calledPorts where callees[name] == nil {
             guard let (address, isNew) = addresses?.assignAddress(toPeer: name) else { continue }
             hasNew = hasNew || isNew
-            callees[name] = Callee(interest: interest, address: address)
+            callees[name] = CalleeState(interest: interest, address: address)
         }
-        if hasNew { persistAddresses() }
+        if hasNew { persistVirtualAddressTable() }
         for name in callees.keys.sorted() {
             refreshListeners(of: name)
             // Connect to some callees now, without waiting for a DNS query, because a program may use a cached address. If
@@ -311,21 +314,22 @@ extension SidecarCore {
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil
             {
-                callees[name]?.routes.subsets[.ownHost] = SubsetRoute(isWanted: true)
+                callees[name]?.routes.subsets[.ownHost] = SubsetRoutingState(isWanted: true)
             }
-            if callees[name]?.interest == .anyPort || isPublished || isOwnReplicatedWorkload(name) {
-                startUsingCallee(name)
+            if callees[name]?.interest == .anyPort || isPublished || isOwnWorkloadWithInstanceAddresses(name)
+            {
+                subscribeAndConnectToCallee(name)
             }
         }
     }
 
-    mutating func persistAddresses() {
+    mutating func persistVirtualAddressTable() {
         if let addresses { effects.append(.persistAddresses(addresses.encoded())) }
     }
 
     /// The ports that this workload may call on each callee, derived from `calls`. An entry without a port means all ports.
-    var calledPorts: [WorkloadName: CalledPorts] {
-        var interests: [WorkloadName: CalledPorts] = [:]
+    var calledPorts: [WorkloadName: CallerDeclaredPorts] {
+        var interests: [WorkloadName: CallerDeclaredPorts] = [:]
         let callsOwn: Bool = configuration.callsOwnInstances || statement != nil
         for call in configuration.calls where call.target != configuration.workload || callsOwn {
             switch (interests[call.target], call.port) {

@@ -18,7 +18,7 @@ extension SidecarCore {
         if twin == ranges.own.nameService.address { return true }
         if twin == ranges.own.stateEndpoint.address { return configuration.hasState }
         guard let name = addresses?.workload(at: number) else { return false }
-        return sessions(of: name, in: subset(at: number)).contains { id in
+        return calleeSessionIDs(of: name, in: instanceSubset(forAddress: number)).contains { id in
             guard let link = links[id], !link.liveness.isUnresponsive, let ports = link.verdicts?.ports else {
                 return false
             }
@@ -27,13 +27,13 @@ extension SidecarCore {
     }
 
     /// Discovers the pinged workload and probes the sessions to it, so that later echo requests reflect that workload's state.
-    mutating func handlePing(_ address: IPAddress) {
+    mutating func probeCalleeForPing(to address: IPAddress) {
         guard !isStopping, let number = addresses?.ipv4Address(for: address),
             let name = addresses?.workload(at: number),
             let callee = callees[name]
         else { return }
-        if callee.sessions.isEmpty { startUsingCallee(name) }
-        if let subset = subset(at: number) { startUsingSubset(subset, of: name) }
-        for link in callee.sessions { startAwaitingPeerReply(on: link) }
+        if callee.sessions.isEmpty { subscribeAndConnectToCallee(name) }
+        if let subset = instanceSubset(forAddress: number) { markSubsetInUseAndConnect(subset, of: name) }
+        for link in callee.sessions { startPeerReplyTimeout(on: link) }
     }
 }

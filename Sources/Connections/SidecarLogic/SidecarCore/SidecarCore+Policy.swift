@@ -7,7 +7,7 @@
 //   reauthorized, and sessions with revoked certificates are closed. The new head is then sent to all peers
 //   and the node, which fetch the policy if they lack it.
 //
-//   The shell parses and indexes a large policy on a background thread (`readPolicy`, `handleParsedPolicy`). Until it
+//   The shell parses and indexes a large policy on a background thread (`readPolicy`, `handleBackgroundPolicyParse`). Until it
 //   finishes, the previous policy is enforced and reported.
 //
 //   While a policy propagates, two sidecars' heads differ. Their flows continue, each end enforcing its
@@ -38,7 +38,7 @@ extension SidecarCore {
     // MARK: Inputs
 
     /// Loads a persisted policy, or defers it until the first certificate arrives.
-    mutating func handleStoredPolicy(_ bytes: [UInt8]) {
+    mutating func loadOrDeferPersistedPolicy(_ bytes: [UInt8]) {
         guard let bundle = credential?.bundle, exchange != nil else {
             earlyPolicy = bytes
             return
@@ -46,25 +46,26 @@ extension SidecarCore {
         applyPolicyExchangeEvents(exchange?.receiveCompletePolicy(bytes, from: nil, bundle: bundle) ?? [])
     }
 
-    mutating func handleBeacon(_ bytes: [UInt8]) {
-        applyPolicyExchangeEvents(exchange?.receive(beacon: bytes, from: nil, at: now) ?? [])
+    mutating func handlePolicyBeacon(_ bytes: [UInt8]) {
+        applyPolicyExchangeEvents(exchange?.handleFreshnessBeacon(bytes, from: nil, at: now) ?? [])
     }
 
     mutating func handlePolicyMessage(_ message: PolicyMessage, from peer: PolicySource) {
         guard let bundle = credential?.bundle else { return }
         applyPolicyExchangeEvents(exchange?.handle(message, from: peer, bundle: bundle, at: now) ?? [])
-        applyPolicyExchangeEvents(exchange?.verifyDeferredBeacon(at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.verifyBeaconReceivedDuringDownload(at: now) ?? [])
     }
 
     /// Handles the result of parsing a large policy on a background thread. `head` is that policy's version identifier.
-    mutating func handleParsedPolicy(_ result: Result<ParsedPolicy, PolicyError>, as head: PolicyEpochAndHash)
-    {
+    mutating func handleBackgroundPolicyParse(
+        _ result: Result<ParsedPolicy, PolicyError>, head: PolicyEpochAndHash
+    ) {
         guard let bundle = credential?.bundle else { return }
         readPolicy = try? result.get()
         applyPolicyExchangeEvents(
             exchange?.finishParsing(result.map(\.signed), as: head, bundle: bundle, at: now.monotonic) ?? [])
         readPolicy = nil
-        applyPolicyExchangeEvents(exchange?.verifyDeferredBeacon(at: now) ?? [])
+        applyPolicyExchangeEvents(exchange?.verifyBeaconReceivedDuringDownload(at: now) ?? [])
     }
 
     /// Compiles a policy, reusing an existing index if possible. A policy whose signing key is revoked is compiled as an empty
@@ -85,7 +86,7 @@ extension SidecarCore {
     }
 
     /// Handles a policy head reported by `peer`.
-    mutating func handlePolicyHead(_ head: PolicyEpochAndHash, by peer: PolicySource) {
+    mutating func handleReportedPolicyHead(_ head: PolicyEpochAndHash, from peer: PolicySource) {
         applyPolicyExchangeEvents(exchange?.handlePeerPolicyHead(head, from: peer, at: now.monotonic) ?? [])
     }
 
@@ -100,35 +101,38 @@ extension SidecarCore {
     // MARK: Minimum policy required by the certificate
 
     /// Adopts the minimum policy that the certificate requires.
-    mutating func adoptMinimumPolicy(of credential: Credential, isFirst: Bool) {
+    mutating func adoptPolicyRequiredByCertificate(_ credential: Credential, isFirstCertificate isFirst: Bool)
+    {
         if isFirst { exchange = PolicyExchange(domain: credential.bundle.id, readsAside: true) }
         exchange?.clearRejectedPolicies()
         let head = credential.policyHead
         let known = authorizer.standing?.head
         if let known, known.epoch >= head.epoch {
-            updateOwnCertificateState(credential, minimumPolicy: known)
+            passOwnCertificateToAuthorizer(credential, minimumPolicy: known)
         } else if !isFirst, let known, exchange?.store.needsPolicy(head) == true {
-            updateOwnCertificateState(credential, minimumPolicy: known)
+            passOwnCertificateToAuthorizer(credential, minimumPolicy: known)
             isPolicyDeadlineExtended = false
             timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalDuration)
         } else {
-            updateOwnCertificateState(credential, minimumPolicy: head)
+            passOwnCertificateToAuthorizer(credential, minimumPolicy: head)
         }
         if let early = earlyPolicy {
             earlyPolicy = nil
-            handleStoredPolicy(early)
+            loadOrDeferPersistedPolicy(early)
         }
-        if exchange?.store.needsPolicy(head) == true, isNodeConnected { handlePolicyHead(head, by: .node) }
+        if exchange?.store.needsPolicy(head) == true, isNodeConnected {
+            handleReportedPolicyHead(head, from: .node)
+        }
     }
 
     /// Enforces the minimum policy that a renewed certificate requires, after the grace period for fetching it has expired.
-    mutating func enforceMinimumPolicy() {
+    mutating func enforceCertificateMinimumPolicy() {
         guard let credential else { return }
         if exchange?.isParsing == true, !isPolicyDeadlineExtended {
             isPolicyDeadlineExtended = true
             return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingDuration)
         }
-        updateOwnCertificateState(credential, minimumPolicy: credential.policyHead)
+        passOwnCertificateToAuthorizer(credential, minimumPolicy: credential.policyHead)
         if authorizer.lacksRequiredPolicy {
             log(
                 .error,
@@ -137,17 +141,17 @@ extension SidecarCore {
             )
         }
         reauthorizeFlows()
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
-    private mutating func updateOwnCertificateState(
+    private mutating func passOwnCertificateToAuthorizer(
         _ credential: Credential, minimumPolicy floor: PolicyEpochAndHash
     ) {
         guard let subject = PolicySubject(credential.certificate, issuer: credential.chain.first) else {
             return
         }
         authorizer.setOwnCertificateState(
-            Authorizer.OwnCertificateState(
+            Authorizer.OwnCertificateInfo(
                 notAfter: credential.validUntil, head: floor, subject: subject,
                 domain: credential.bundle.id))
     }
@@ -162,10 +166,10 @@ extension SidecarCore {
             case .send(.link(let id), let message): send(message, on: id)
             case .toBeRead(let bytes, let head): effects.append(.readPolicy(bytes, as: head))
             case .adopted(let policy): adoptPolicy(policy)
-            case .conflict(let policy): adoptConflictingPolicy(policy)
-            case .beacon(let bytes, let sender): extendPolicyFreshness(by: bytes, from: sender)
+            case .conflict(let policy): enforceConcurrentPolicy(policy)
+            case .beacon(let bytes, let sender): applyAndForwardFreshnessBeacon(bytes, from: sender)
             case .refused(let error, let peer):
-                log(.warning, "policy\(originDescription(peer)) refused: \(error)")
+                log(.warning, "policy\(policySourceLogSuffix(peer)) refused: \(error)")
             }
         }
         if let due = exchange?.nextDeadline {
@@ -175,7 +179,7 @@ extension SidecarCore {
         }
     }
 
-    private func originDescription(_ peer: PolicySource?) -> String {
+    private func policySourceLogSuffix(_ peer: PolicySource?) -> String {
         switch peer {
         case .node?: " from the node"
         case .link(let id)?: " from \(links[id]?.peer?.workload.description ?? "a peer")"
@@ -200,9 +204,9 @@ extension SidecarCore {
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.startFreshnessGracePeriod(at: now.monotonic)
         }
-        var inForce = PolicyInForce(compilePolicy(policy), at: now)
+        var inForce = ActivePolicySet(compilePolicy(policy), at: now)
         for rival in exchange?.store.concurrentPolicies ?? [] {
-            inForce.addConcurrentPolicy(compilePolicy(rival))
+            inForce.addAlongsideExistingPolicies(compilePolicy(rival))
         }
         inForce.freshUntil = exchange?.freshness.until
         authorizer.setPolicy(inForce)
@@ -212,10 +216,10 @@ extension SidecarCore {
             "policy \(policy.head) in force: \(document.ruleCount) rules, \(document.mode.name),"
                 + " unmatched \(document.unmatched.name)")
         effects.append(.persistPolicy(policy.encoded))
-        propagatePolicyChange()
+        enforceAndAnnouncePolicyChange()
     }
 
-    private mutating func adoptConflictingPolicy(_ policy: SignedPolicy) {
+    private mutating func enforceConcurrentPolicy(_ policy: SignedPolicy) {
         guard var inForce = authorizer.policy else { return }
         let held = exchange?.store.policies ?? []
         inForce.replacePolicies(with: held.map(compilePolicy))
@@ -229,26 +233,26 @@ extension SidecarCore {
                 + " (\(policyHeads.map(\.description).joined(separator: " and "))): the strictest verdict"
                 + " applies until a new policy replaces them")
         effects.append(.persistPolicy(policy.encoded))
-        propagatePolicyChange()
+        enforceAndAnnouncePolicyChange()
     }
 
-    private mutating func propagatePolicyChange() {
+    private mutating func enforceAndAnnouncePolicyChange() {
         applyTrafficSplits()
         reauthorizeFlows()
         closeRevokedSessions()
-        recheckPolicyAgreement()
+        renewLeasesOfPeersWithSamePolicy()
         schedulePolicyChangeTimer()
-        sendAllVerdicts()
-        for id in links.keys.sorted() { sendPolicyHeads(on: id) }
-        sendPolicyHeadsToNode()
-        for name in callees.keys.sorted() { resumeWaitingQueriesAndFlows(name) }
+        sendPortVerdictsToAllCallers()
+        for id in links.keys.sorted() { sendPolicyVersions(on: id) }
+        syncPolicyWithNode()
+        for name in callees.keys.sorted() { resumeDNSQueriesAndFlows(waitingFor: name) }
     }
 
-    mutating func sendPolicyHeadsToNode() {
+    mutating func syncPolicyWithNode() {
         guard isNodeConnected else { return }
         for message in exchange?.openingMessages ?? [] { effects.append(.tellNode(message)) }
         if let head = credential?.policyHead, exchange?.store.needsPolicy(head) == true {
-            handlePolicyHead(head, by: .node)
+            handleReportedPolicyHead(head, from: .node)
         }
     }
 
@@ -266,7 +270,7 @@ extension SidecarCore {
             }
             callees[name]?.providers = kept
         }
-        updateEgressForRevocation()
+        closeOrReopenEgressOnRevocation()
         if isOwn { registerWithNode() }
     }
 
@@ -274,17 +278,17 @@ extension SidecarCore {
 
     /// Renews the leases of peers that use the policy that this sidecar has just adopted, and that reported so earlier. Each
     /// lease is counted from the time of the peer's report.
-    private mutating func recheckPolicyAgreement() {
+    private mutating func renewLeasesOfPeersWithSamePolicy() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
-            renewLeaseIfPoliciesMatch(on: head, statedAt: peer.statedAt, on: id)
+            renewLeaseIfPoliciesMatch(peerHead: head, statedAt: peer.statedAt, on: id)
         }
     }
 
     /// Renews the session's lease if the peer reports the same policy version (head) as this sidecar. Flows continue with
     /// differing policies only until the lease expires.
     mutating func renewLeaseIfPoliciesMatch(
-        on head: PolicyEpochAndHash, statedAt: MonotonicTime, on id: LinkID
+        peerHead head: PolicyEpochAndHash, statedAt: MonotonicTime, on id: LinkID
     ) {
         guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
         links[id]?.peer?.hasAgreed = true
@@ -305,13 +309,13 @@ extension SidecarCore {
 
     /// Reauthorizes flows when a time window opens or closes, or a lock or the last beacon expires.
     mutating func handlePolicyChangeTimer() {
-        authorizer.invalidatePermits()
+        authorizer.invalidateAllFlowPermits()
         reauthorizeFlows()
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
         schedulePolicyChangeTimer()
     }
 
-    private mutating func extendPolicyFreshness(by beacon: [UInt8], from sender: PolicySource?) {
+    private mutating func applyAndForwardFreshnessBeacon(_ beacon: [UInt8], from sender: PolicySource?) {
         let wasFresh = authorizer.policy?.freshUntil.map { now.monotonic < $0 } ?? false
         authorizer.extendPolicyFreshness(until: exchange?.freshness.until)
         schedulePolicyChangeTimer()
@@ -319,7 +323,7 @@ extension SidecarCore {
         for id in links.keys.sorted() where sender != .link(id) { send(.beacon(beacon), on: id) }
         guard !wasFresh else { return }
         reauthorizeFlows()
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 }
 

@@ -8,13 +8,13 @@ import Workloads
 extension SidecarCore {
     /// Sends the port proxy its rules if they have changed, and cuts the flows that they no longer allow.
     mutating func updatePortProxy() {
-        let rules = PortProxyRules(
+        let rules = PortProxyAdmissionRules(
             entries: configuration.publish.enumerated().map { index, publication in
-                PortProxyRules.Entry(
+                PortProxyAdmissionRules.Entry(
                     publication: publication,
                     decision: isBlockedByRecordQueue
                         ? .deny("cannot write flow records", .unrecorded)
-                        : authorizer.mayAdmitOutsideClients(publication, index, at: now),
+                        : authorizer.outsideClientDecision(for: publication, entryIndex: index, at: now),
                     way: configuration.targetWorkloadAndPort(ofPublishedPort: publication))
             }, own: ownAddress, ownV6: ownAddress.flatMap(ipv6Equivalent))
         guard rules != portProxyRules else { return }
@@ -24,14 +24,16 @@ extension SidecarCore {
         }) {
             guard let line = flow.publication else { continue }
             let decision = rules.clientAdmissionDecision(line, client: flow.source.address)
-            if !decision.isAllowed { cutFlow(id, decision.reason, notifyPeer: true) }
+            if !decision.isAllowed { cutFlow(id, reason: decision.reason, notifyPeer: true) }
         }
         effects.append(.openPortProxy(rules))
     }
 
     /// Handles an outside client on a published port that forwards to a callee. The client's connection is routed as an ordinary
     /// outbound flow.
-    mutating func handleOutsideClient(_ id: FlowHandle, _ client: Endpoint, by line: PortPublication) {
+    mutating func forwardOutsideClientToCallee(
+        flow id: FlowHandle, client: Endpoint, publication line: PortPublication
+    ) {
         let decision = portProxyRules.clientAdmissionDecision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
         guard !isStopping, let name = line.callee, let callee = callees[name] else {
@@ -46,7 +48,7 @@ extension SidecarCore {
         routeOutboundFlow(id, flow)
     }
 
-    mutating func handlePortProxyReports(_ reports: [OutsideClientReport]) {
+    mutating func handlePortProxyReports(_ reports: [OutsideClientEventReport]) {
         for report in reports {
             if let record = flowRecord(for: report, at: now) { effects.append(.record(record)) }
         }
@@ -54,7 +56,7 @@ extension SidecarCore {
 
     /// Returns the flow record for a port proxy report. Returns nil before the first certificate arrives, when no client is
     /// admitted anyway.
-    package func flowRecord(for report: OutsideClientReport, at now: Now) -> FlowRecord? {
+    package func flowRecord(for report: OutsideClientEventReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate
         let way =
@@ -74,8 +76,8 @@ extension SidecarCore {
             }
         return FlowRecord(
             time: now.wall, event: event, flow: nil, direction: .inbound, port: port,
-            source: FlowRecord.Party(identity: "", version: "", endpoint: report.client),
-            destination: FlowRecord.Party(
+            source: FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: report.client),
+            destination: FlowRecord.CallerOrCallee(
                 identity: callee ?? own.subjectText, version: callee == nil ? own.workloadVersion : "",
                 endpoint: ownAddress.map { Endpoint($0, report.port.port) }),
             isAllowed: event != .denied, rule: report.rule,

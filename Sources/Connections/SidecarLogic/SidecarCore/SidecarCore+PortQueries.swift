@@ -40,40 +40,43 @@ extension SidecarCore {
         guard !isStopping, let address = addresses?.ipv4Address(for: dial.destination.address) else {
             return effects.append(.releaseDial(id))
         }
-        if holdDialForInstance(id, at: address) { return }
+        if pauseDialUntilInstanceConnects(id, at: address) { return }
         guard let name = addresses?.workload(at: address), let callee = callees[name],
-            callee.interest.covers(port), !sessions(of: name, in: subset(at: address)).isEmpty,
+            callee.interest.includesPort(port),
+            !calleeSessionIDs(of: name, in: instanceSubset(forAddress: address)).isEmpty,
             !hasListener(port, of: callee, at: address),
             callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
         else { return effects.append(.releaseDial(id)) }
         callees[name]?.held.next.append(
             PausedConnectionAttempts.PausedAttempt(id: id, address: address, port: port))
-        if callee.held.asked.isEmpty { startPortQuery(name) }
+        if callee.held.asked.isEmpty { startPortQuery(forCallee: name) }
     }
 
     /// Whether the port has a listener on this address.
-    private func hasListener(_ port: ServicePort, of callee: Callee, at address: UInt32) -> Bool {
+    private func hasListener(_ port: ServicePort, of callee: CalleeState, at address: UInt32) -> Bool {
         if callee.address == address { return callee.listeners.contains(port) }
         return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
     }
 
-    private mutating func startPortQuery(_ name: WorkloadName) {
+    private mutating func startPortQuery(forCallee name: WorkloadName) {
         guard let callee = callees[name], !callee.held.next.isEmpty else { return }
         lastPortQuery += 1
         callees[name]?.held = PausedConnectionAttempts(
             asked: callee.held.next, awaited: Set(callee.sessions), question: lastPortQuery)
-        for link in callee.sessions { sendPortQuery(link, callee.interest, lastPortQuery) }
+        for link in callee.sessions {
+            sendPortQuery(on: link, calledPorts: callee.interest, queryNumber: lastPortQuery)
+        }
         timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
-        if callee.sessions.isEmpty { finishPortQuery(name) }
+        if callee.sessions.isEmpty { finishPortQuery(forCallee: name) }
     }
 
     /// Sends the called ports (a CALLS frame) on a new session, and includes the session in any pending port query.
-    mutating func sendCalledPorts(on id: LinkID, to name: WorkloadName) {
+    mutating func sendCalledPorts(onNewSession id: LinkID, toCallee name: WorkloadName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
         callees[name]?.held.awaited.formIntersection(callee.sessions)
         callees[name]?.held.awaited.insert(id)
-        sendPortQuery(id, callee.interest, callee.held.question)
+        sendPortQuery(on: id, calledPorts: callee.interest, queryNumber: callee.held.question)
     }
 
     /// Asks a callee instance for its current ports.
@@ -82,18 +85,22 @@ extension SidecarCore {
     /// A peer that hasn't reported a trust bundle is treated as such a sidecar.
     ///
     /// - Parameter question: the query's number, or 0 if any reply is sufficient.
-    mutating func sendPortQuery(_ id: LinkID, _ interest: CalledPorts, _ question: UInt64) {
+    mutating func sendPortQuery(
+        on id: LinkID, calledPorts interest: CallerDeclaredPorts, queryNumber question: UInt64
+    ) {
         let isEarly = links[id]?.peerBundle == nil
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
 
     /// Handles an instance's reply to the pending port query. The listeners must already have been updated for the new verdicts.
-    mutating func handlePortQueryReply(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
+    mutating func handlePortQueryReply(
+        queryNumber question: UInt64?, from id: LinkID, callee name: WorkloadName
+    ) {
         guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
-        releaseDialsWithListener(name)
+        resumeAttemptsWithListener(forCallee: name)
         guard callee.held.awaited.contains(id) else { return }
         if question == callee.held.question {
-            stopAwaitingPortQueryReply(from: id, name)
+            stopAwaitingPortQueryReply(from: id, callee: name)
         } else if question == nil, links[id]?.supportsPortQueries == false {
             let due = now.monotonic + Limits.secondAnswerDuration
             timers.set(.question(name), at: min(timers[.question(name)] ?? due, due))
@@ -101,16 +108,16 @@ extension SidecarCore {
     }
 
     /// Stops waiting for an instance that has replied or disconnected.
-    mutating func stopAwaitingPortQueryReply(from id: LinkID, _ name: WorkloadName) {
+    mutating func stopAwaitingPortQueryReply(from id: LinkID, callee name: WorkloadName) {
         guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
         else {
             return
         }
-        finishPortQuery(name)
+        finishPortQuery(forCallee: name)
     }
 
     /// Resumes the current query's paused connection attempts whose destination port now has a listener.
-    private mutating func releaseDialsWithListener(_ name: WorkloadName) {
+    private mutating func resumeAttemptsWithListener(forCallee name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let heard: [HeldConnectionAttemptID] = callee.held.asked.filter {
             hasListener($0.port, of: callee, at: $0.address)
@@ -119,25 +126,25 @@ extension SidecarCore {
         for id in heard { effects.append(.releaseDial(id)) }
         let released = Set(heard)
         callees[name]?.held.asked.removeAll { released.contains($0.id) }
-        if callees[name]?.held.asked.isEmpty == true { finishPortQuery(name) }
+        if callees[name]?.held.asked.isEmpty == true { finishPortQuery(forCallee: name) }
     }
 
     /// Releases the query's dials once all instances have replied or timed out, and starts the next query.
-    mutating func finishPortQuery(_ name: WorkloadName) {
+    mutating func finishPortQuery(forCallee name: WorkloadName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
         callees[name]?.held.asked = []
-        startPortQuery(name)
+        startPortQuery(forCallee: name)
     }
 
     /// Resumes all paused connection attempts to a callee that was removed from the config's `calls`.
-    mutating func releasePausedDials(to callee: Callee) {
+    mutating func resumeAllPausedAttempts(to callee: CalleeState) {
         for dial in callee.held.asked + callee.held.next { effects.append(.releaseDial(dial.id)) }
     }
 }
 
-extension CalledPorts {
-    func covers(_ port: ServicePort) -> Bool {
+extension CallerDeclaredPorts {
+    func includesPort(_ port: ServicePort) -> Bool {
         switch self {
         case .anyPort: true
         case .ports(let ports): ports.contains(port.port)

@@ -12,7 +12,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the ports that the workload serves, given the program's listening sockets.
-    func servedPorts(of listeners: [ProgramListener]) -> [ServicePort] {
+    func servedPorts(of listeners: [ProgramListeningSocket]) -> [ServicePort] {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
@@ -27,7 +27,7 @@ extension WorkloadConfiguration {
 }
 
 /// A listening socket of the workload's program.
-package struct ProgramListener: Hashable, Sendable {
+package struct ProgramListeningSocket: Hashable, Sendable {
     package let port: ServicePort
     /// Whether the socket is bound to 127.0.0.1 or ::1.
     package let isLocal: Bool
@@ -51,7 +51,7 @@ extension SidecarCore {
     package var servedPorts: [ServicePort] { authorizer.servedPorts }
 
     /// Updates the served ports from a scan of the program's sockets.
-    mutating func updateServedPorts(from listeners: [ProgramListener]) {
+    mutating func updateServedPorts(from listeners: [ProgramListeningSocket]) {
         // Ignore scans while the program is being replaced, because it closes its ports but callers must keep waiting for them.
         guard configuration.servesDetectedPorts, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
@@ -76,13 +76,15 @@ extension SidecarCore {
         downPorts.formUnion(left)
         // While waiting for the program's first port, send the verdicts (per-port access decisions) only if they have changed.
         // Callers then keep waiting until the start timeout.
-        if isChanged || !isAwaitingPorts { sendAllVerdicts() }
+        if isChanged || !isAwaitingPorts { sendPortVerdictsToAllCallers() }
         schedulePortScan()
     }
 
     /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
     /// open long enough, or when a caller sends a port query because its datagram found no listener.
-    private mutating func excludingClientSockets(_ listeners: [ProgramListener]) -> [ProgramListener] {
+    private mutating func excludingClientSockets(_ listeners: [ProgramListeningSocket])
+        -> [ProgramListeningSocket]
+    {
         let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInServedPortRange($0.port) }
         clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
         { $1 }
@@ -112,7 +114,7 @@ extension SidecarCore {
         let found = Set((authorizer.found + openGatewayPorts).map(\.port))
         let isMissed =
             isAwaitingPorts
-            || interests.contains { (interest: CalledPorts) -> Bool in
+            || interests.contains { (interest: CallerDeclaredPorts) -> Bool in
                 switch interest {
                 case .anyPort: found.isEmpty
                 case .ports(let ports): !found.isSuperset(of: ports)

@@ -20,7 +20,7 @@ import Workloads
 
 extension SidecarCore {
     /// The endpoints at which this sidecar is reachable.
-    struct OwnEndpoints {
+    struct OwnReachableEndpoints {
         var all: [Endpoint] = []
         /// The endpoints that belong to relays.
         var relays: Set<Endpoint> = []
@@ -33,14 +33,14 @@ extension SidecarCore {
 
     /// Returns whether the instance can be asked to connect back to this sidecar. Instances on this host are never asked, because
     /// they are directly reachable.
-    func canRequestCallback(_ provider: AnnouncedInstance) -> Bool {
+    func canRequestCallbackConnection(from provider: DiscoveredInstance) -> Bool {
         isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
     }
 
     /// Schedules a callback request, with backoff, for a dial that has just started.
-    mutating func scheduleCallbackRequest(_ name: WorkloadName, _ instance: InstanceID) {
-        guard let provider = callees[name]?.providers[instance], canRequestCallback(provider),
+    mutating func scheduleCallbackRequest(workload name: WorkloadName, instance: InstanceID) {
+        guard let provider = callees[name]?.providers[instance], canRequestCallbackConnection(from: provider),
             timers[.call(name, instance)] == nil
         else { return }
         let pause = min(Limits.callTimeout * (1 << min(provider.requests * 2, 16)), Limits.callPauseMaximum)
@@ -49,26 +49,27 @@ extension SidecarCore {
 
     mutating func handleCallbackRequestTimer(_ name: WorkloadName, _ instance: InstanceID) {
         guard !isStopping, let callee = callees[name], let provider = callee.providers[instance],
-            canRequestCallback(provider), now.monotonic < provider.expiry,
+            canRequestCallbackConnection(from: provider), now.monotonic < provider.expiry,
             !callee.sessions.contains(where: { isDirectSession($0, to: instance) })
         else { return }
         callees[name]?.providers[instance]?.requests &+= 1
-        requestCallback(instance, of: name, provider)
+        requestCallbackConnection(from: instance, of: name, announced: provider)
     }
 
-    private mutating func requestCallback(
-        _ instance: InstanceID, of name: WorkloadName, _ provider: AnnouncedInstance
+    private mutating func requestCallbackConnection(
+        from instance: InstanceID, of name: WorkloadName, announced provider: DiscoveredInstance
     ) {
         guard let topic = callees[name]?.topic else { return }
         lastLink += 1
         let id = LinkID(number: lastLink)
-        links[id] = Link(phase: .awaitingCallback(name, instance), establishedAt: now.monotonic)
+        links[id] = PeerConnectionState(
+            phase: .awaitingCallback(name, instance), establishedAt: now.monotonic)
         timers.set(.callbackTimeout(id), at: now.monotonic + Limits.callBackDuration)
         let announcement = provider.announcement
         effects.append(
             .askForCall(
                 id,
-                DialTarget(
+                PeerDialTarget(
                     endpoints: [], staticKey: announcement.staticKey, workload: name, topic: topic,
                     versions: announcement.versions)))
     }
@@ -77,8 +78,8 @@ extension SidecarCore {
     ///
     /// - Parameter number: a random ID. Both this ID and the `ephemeral` key must be unique to this request.
     package func makeCallbackRequest(
-        for id: LinkID, _ number: CallbackID, ephemeral: X25519KeyPair, at now: Now
-    ) -> RoutedCallbackRequest? {
+        for id: LinkID, callbackID number: CallbackID, ephemeralKey ephemeral: X25519KeyPair, at now: Now
+    ) -> ForwardedCallbackRequest? {
         guard case .awaitingCallback(let name, let instance)? = links[id]?.phase, let credential,
             let provider = callees[name]?.providers[instance]
         else { return nil }
@@ -87,7 +88,7 @@ extension SidecarCore {
         let sealed = try? request.signAndEncrypt(
             to: provider.announcement.staticKey, by: credential, ephemeral: ephemeral)
         return sealed.map {
-            RoutedCallbackRequest(
+            ForwardedCallbackRequest(
                 number: number, callee: instance, issuerKeyID: credential.certificate.issuerKeyID, sealed: $0)
         }
     }
@@ -117,7 +118,7 @@ extension SidecarCore {
         for other in links.keys.sorted() where other != id {
             let attempt = dialledInstance(of: other) ?? instanceExpectedToCallBack(on: other)
             guard let attempt, attempt == (name, instance) else { continue }
-            clearPendingDial(other, dialledInstance(of: other))
+            clearPendingDial(connection: other, to: dialledInstance(of: other))
             timers.remove(.callbackTimeout(other))
             links[other] = nil
             effects.append(.closeLink(other, .duplicate))
@@ -127,8 +128,8 @@ extension SidecarCore {
     // MARK: Upgrading to a direct path
 
     /// Describes why the direct path failed. Returns nil for a direct session.
-    func directPathFailureReason(
-        to instance: InstanceID, of name: WorkloadName, _ path: SessionConnectionPath
+    func describeWhyDirectPathFailed(
+        to instance: InstanceID, of name: WorkloadName, currentPath path: SessionConnectionKind
     ) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
@@ -149,7 +150,7 @@ extension SidecarCore {
         )
     }
 
-    mutating func retryDirectPath(_ id: LinkID) {
+    mutating func retryDirectPathForRelayedSession(_ id: LinkID) {
         guard !isStopping, let link = links[id], link.path == .relayed, !link.isRetired,
             let name = link.peer?.workload, let instance = link.session?.certificate.instance
         else { return }
@@ -158,16 +159,18 @@ extension SidecarCore {
             return dialReplicaDirectly(instance)
         }
         if provider.link == nil { dial(instance, of: name, on: topic, isDirect: true) }
-        if canRequestCallback(provider) { requestCallback(instance, of: name, provider) }
+        if canRequestCallbackConnection(from: provider) {
+            requestCallbackConnection(from: instance, of: name, announced: provider)
+        }
     }
 
     /// Whether a new session on `path` is preferred to the session `old`, which is the case if only `old` is relayed.
-    func isBetterPath(_ path: SessionConnectionPath, than old: LinkID) -> Bool {
+    func isUpgradeFromRelayedPath(_ path: SessionConnectionKind, replacing old: LinkID) -> Bool {
         path != .relayed && links[old]?.path == .relayed
     }
 
     /// Puts a superseded (retired) session back into use after `link`, the session that replaced it, has closed.
-    mutating func reactivateRetiredSession(insteadOf link: Link) {
+    mutating func reactivateReplacedSession(afterClosing link: PeerConnectionState) {
         guard !link.isRetired, let instance = link.session?.certificate.instance else { return }
         let old = links.keys.sorted().first {
             links[$0]?.isRetired == true && links[$0]?.session?.certificate.instance == instance
@@ -185,7 +188,10 @@ extension SidecarCore {
     /// - Parameters:
     ///   - issuerKeyID: identifies the caller's host to the node.
     ///   - endpoints: the endpoints that the caller's host announces.
-    mutating func handleCallbackRequest(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
+    mutating func connectBackToCaller(
+        encryptedRequest sealed: [UInt8], callerIssuerKeyID issuerKeyID: [UInt8],
+        callerHostEndpoints endpoints: [Endpoint]
+    ) {
         guard let credential, !isStopping else { return }
         do throws(CallbackRefusal) {
             guard callbackRateLimit.tryTakeToken(at: now.monotonic) else { throw .tooOften }
@@ -197,12 +203,14 @@ extension SidecarCore {
             guard age.magnitude <= Limits.peerClockSkew.milliseconds else {
                 throw .otherTime(milliseconds: age)
             }
-            guard handledCallbacks.insert(request.number) else { throw .repeated }
+            guard handledCallbacks.insertIfNew(request.number) else { throw .repeated }
             try validateCallbackRequester(caller)
             guard caller.certificate.issuerKeyID == issuerKeyID else {
                 throw .untrusted("the certificate's issuer doesn't match the host reported by mesh-node")
             }
-            for endpoint in request.endpoints { try validateCallbackEndpoint(endpoint, endpoints) }
+            for endpoint in request.endpoints {
+                try validateCallbackEndpoint(endpoint, callerHostEndpoints: endpoints)
+            }
             effects.append(.callBack(request.number, request.endpoints))
         } catch {
             refusedCalls &+= 1
@@ -221,12 +229,12 @@ extension SidecarCore {
         }
         guard name != configuration.workload || !isReplica else { return }
         let isAccepted =
-            servedPorts.contains { authorizer.mayServe(name, port: $0).isAllowed }
+            servedPorts.contains { authorizer.authorizeInboundByConfig(from: name, port: $0).isAllowed }
             || configuration.servesDetectedPorts && configuration.accepts.contains { $0.from.matches(name) }
         guard isAccepted else { throw .notAccepted(name) }
     }
 
-    private func validateCallbackEndpoint(_ endpoint: Endpoint, _ endpoints: [Endpoint])
+    private func validateCallbackEndpoint(_ endpoint: Endpoint, callerHostEndpoints endpoints: [Endpoint])
         throws(CallbackRefusal)
     {
         let own = self.endpoints.all.filter { !self.endpoints.relays.contains($0) }

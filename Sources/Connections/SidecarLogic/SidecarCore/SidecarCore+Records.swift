@@ -15,7 +15,8 @@ extension SidecarCore {
         guard let flow = flows[id] else { return }
         // A flow that never reached an instance of the callee matched no rule. In place of a rule, record why the callee was
         // unreachable.
-        let rule = event == .refused && flow.rule.isEmpty ? unreachableReason(of: flow.workload) : flow.rule
+        let rule =
+            event == .refused && flow.rule.isEmpty ? reasonForMissingSession(with: flow.workload) : flow.rule
         emitFlowRecord(
             event, direction: flow.direction, port: flow.port.portForRecords, workload: flow.workload,
             link: flow.link,
@@ -35,7 +36,7 @@ extension SidecarCore {
             isPressed
             ? "cannot write flow records, which the config requires: refusing new connections"
             : "flow records can be written again: accepting new connections"
-        applyRecordBackpressureToEgress()
+        updateWhetherNewEgressIsAllowed()
         log(isPressed ? .error : .notice, what)
     }
 
@@ -64,8 +65,9 @@ extension SidecarCore {
             .record(
                 FlowRecord(
                     time: now.wall, event: event, flow: flow, direction: direction, port: port,
-                    source: FlowRecord.Party(identity: from.0, version: from.1, endpoint: source),
-                    destination: FlowRecord.Party(identity: to.0, version: to.1, endpoint: destination),
+                    source: FlowRecord.CallerOrCallee(identity: from.0, version: from.1, endpoint: source),
+                    destination: FlowRecord.CallerOrCallee(
+                        identity: to.0, version: to.1, endpoint: destination),
                     isAllowed: isAllowed, rule: rule, head: head,
                     decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
                     bytesReceived: permit?.bytesReceived ?? 0,

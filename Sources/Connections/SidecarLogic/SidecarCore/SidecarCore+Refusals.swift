@@ -8,9 +8,9 @@ import Workloads
 
 extension SidecarCore {
     /// Records a query for an external name that `egress` doesn't list.
-    mutating func recordRefusedExternalName(_ question: NameServiceQuery) {
+    mutating func recordRefusedExternalDNSQuery(_ question: NameServiceQuery) {
         guard question.kind != .ptr else { return }
-        recordRefusedAttempt(
+        recordRefusedLookupOrConnection(
             name: question.name, port: ServicePort(0, .tcp), rule: RefusalAdvice.noEgress, workload: nil,
             isIPv6Query: question.kind == .aaaa)
     }
@@ -18,37 +18,39 @@ extension SidecarCore {
     /// Records the refusal of a name that only the `public` egress rule permits, but that resolves to the private `address`.
     mutating func recordRefusedPrivateAddress(_ host: String, resolvedTo address: IPAddress?) {
         guard let address else { return }
-        recordRefusedAttempt(
+        recordRefusedLookupOrConnection(
             name: "\(address)", port: ServicePort(0, .tcp),
             rule: "\(RefusalAdvice.noEgress): public excludes private addresses, and \(host) resolves to one",
             workload: nil)
     }
 
     /// Records a query for a workload that `calls` doesn't list.
-    mutating func recordRefusedWorkloadName(_ name: WorkloadName, _ question: NameServiceQuery) {
-        recordRefusedAttempt(
+    mutating func recordRefusedWorkloadDNSQuery(for name: WorkloadName, query question: NameServiceQuery) {
+        recordRefusedLookupOrConnection(
             name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
-            port: ServicePort(0, .tcp), rule: authorizer.configurationDecision(name, port: 0).rule,
+            port: ServicePort(0, .tcp), rule: authorizer.authorizeOutboundByConfig(to: name, port: 0).rule,
             workload: name,
             isIPv6Query: question.kind == .aaaa)
     }
 
     /// Records a connection or datagram to a virtual address without a listener.
-    mutating func recordRefusedDial(_ dial: RefusedConnection) {
+    mutating func recordConnectionWithoutListener(_ dial: RefusedConnection) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !dial.destination.address.isMulticastOrBroadcast else { return recordRefusedMulticast(dial) }
+        guard !dial.destination.address.isMulticastOrBroadcast else {
+            return recordRefusedMulticastDatagram(dial)
+        }
         guard let address = addresses?.ipv4Address(for: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
-        let rule = refusalReason(name, port)
-        recordRefusedAttempt(
+        let rule = reasonForMissingListener(of: name, port: port)
+        recordRefusedLookupOrConnection(
             name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
     /// Records a multicast or broadcast datagram. The sender gets no error, so it is also logged once.
-    private mutating func recordRefusedMulticast(_ dial: RefusedConnection) {
+    private mutating func recordRefusedMulticastDatagram(_ dial: RefusedConnection) {
         // Programs repeat their IPv4 discovery messages over IPv6. So for an IPv6 datagram, find the multicast discovery group by
         // the port alone.
         let group = MulticastDiscoveryGroup.allCases.first {
@@ -58,7 +60,7 @@ extension SidecarCore {
         guard group == nil || !configuration.network.discovers else { return }
         let rule = group == nil ? RefusalAdvice.noMulticast : RefusalAdvice.noDiscovery
         let count = effects.count
-        recordRefusedAttempt(
+        recordRefusedLookupOrConnection(
             name: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
             workload: nil,
             source: dial.source, destination: dial.destination)
@@ -70,11 +72,11 @@ extension SidecarCore {
     }
 
     /// Returns the explanation of why a port of the workload `name` has no listener.
-    private func refusalReason(_ name: WorkloadName, _ port: ServicePort) -> String {
-        let named = authorizer.configurationDecision(name, port: port.port)
+    private func reasonForMissingListener(of name: WorkloadName, port: ServicePort) -> String {
+        let named = authorizer.authorizeOutboundByConfig(to: name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
-        guard hasReceivedPortVerdicts(name) else { return unreachableReason(of: name) }
-        guard let verdict = mergedPortVerdicts(of: name).first(where: { $0.port == port }) else {
+        guard hasPortVerdictsFromAnyInstance(of: name) else { return reasonForMissingSession(with: name) }
+        guard let verdict = mostPermissivePortVerdicts(of: name).first(where: { $0.port == port }) else {
             return RefusalAdvice.notServed
         }
         switch verdict.verdict {
@@ -86,11 +88,11 @@ extension SidecarCore {
     }
 
     /// Returns the explanation of why there is no session with a callee.
-    func unreachableReason(of name: WorkloadName) -> String {
+    func reasonForMissingSession(with name: WorkloadName) -> String {
         callees[name]?.providers.isEmpty == false ? RefusalAdvice.notReached : RefusalAdvice.notRunning
     }
 
-    private mutating func recordRefusedAttempt(
+    private mutating func recordRefusedLookupOrConnection(
         name: String, port: ServicePort, rule: String, workload: WorkloadName?,
         source: Endpoint? = nil, destination: Endpoint? = nil, isIPv6Query isSecondHalf: Bool = false
     ) {
@@ -105,9 +107,9 @@ extension SidecarCore {
         let visible = String(name.map { $0.isASCII && $0 > " " && $0 != "\u{7F}" ? $0 : "?" })
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: port,
-            source: FlowRecord.Party(
+            source: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: source),
-            destination: FlowRecord.Party(
+            destination: FlowRecord.CallerOrCallee(
                 identity: identity ?? "", version: certificate?.workloadVersion ?? "", endpoint: destination),
             isAllowed: false, rule: rule, head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
@@ -120,7 +122,7 @@ extension SidecarCore {
     }
 
     /// Emits a record with the count of each repeated refusal. Called at shutdown.
-    mutating func recordRepeatedRefusals() {
+    mutating func emitRepeatedRefusalCounts() {
         for record in refusals.takeRepeatedRefusalRecords() { effects.append(.record(record)) }
     }
 }

@@ -93,7 +93,7 @@ extension SidecarCore {
     }
 
     private mutating func closeExpiredSessions() {
-        authorizer.invalidatePermits()
+        authorizer.invalidateAllFlowPermits()
         reauthorizeFlows()
         for id in links.keys.sorted() {
             guard let peer = links[id]?.peer else { continue }
@@ -112,7 +112,7 @@ extension SidecarCore {
         for id in links.keys.sorted() { schedulePeerExpiry(of: id) }
         closeExpiredSessions()
         schedulePolicyChangeTimer()
-        sendAllVerdicts()
+        sendPortVerdictsToAllCallers()
     }
 
     // MARK: Trust bundle changes
@@ -125,12 +125,12 @@ extension SidecarCore {
             log(.warning, "session with \(name) closed: rejected by the current trust bundle: \(problem)")
             closeSession(id, .untrusted)
         }
-        for id in links.keys.sorted() { sendTrustBundleSequence(on: id) }
+        for id in links.keys.sorted() { sendTrustBundleSequenceNumber(on: id) }
     }
 
     /// Sends the peer the sequence number of this sidecar's trust bundle. A dry run of a root rotation uses it to see which
     /// bundle each sidecar has.
-    mutating func sendTrustBundleSequence(on id: LinkID) {
+    mutating func sendTrustBundleSequenceNumber(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))
     }

@@ -24,7 +24,7 @@ import Workloads
 extension SidecarCore {
     /// Another replica that has announced itself.
     struct Replica {
-        var provider: AnnouncedInstance
+        var provider: DiscoveredInstance
         /// The link that this sidecar is dialling or has dialled to the replica.
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
@@ -50,7 +50,7 @@ extension SidecarCore {
     // MARK: Announcements
 
     /// Handles a verified announcement from an instance of this workload.
-    mutating func handleReplicaAnnouncement(_ provider: AnnouncedInstance) {
+    mutating func handleReplicaAnnouncement(_ provider: DiscoveredInstance) {
         let id = provider.announcement.instance
         guard id != instance, isReplica,
             provider.certificate.contents.replica?.group == credential?.certificate.contents.replica?.group
@@ -67,7 +67,7 @@ extension SidecarCore {
         // The lower instance ID dials first, so that duplicate sessions are rare.
         if instance.bytes.lexicographicallyPrecedes(id.bytes) {
             timers.remove(.redialReplica(id))
-            connectReplica(id)
+            dialReplicaOrQueue(id)
         } else {
             timers.set(.redialReplica(id), at: now.monotonic + Limits.replicaDialTimeout)
         }
@@ -102,7 +102,7 @@ extension SidecarCore {
         replicas[tombstone.instance] = nil
     }
 
-    mutating func connectReplica(_ id: InstanceID) {
+    mutating func dialReplicaOrQueue(_ id: InstanceID) {
         guard !isStopping, let replica = replicas[id], replica.link == nil, replicaLinks(to: id).isEmpty,
             credential != nil
         else { return }
@@ -123,22 +123,22 @@ extension SidecarCore {
     }
 
     /// Dials as many queued replicas as there are free slots.
-    private mutating func connectWaitingReplicas() {
+    private mutating func dialQueuedReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
         for (id, _) in waiting.sorted(by: { SidecarCore.isReplicaMoreLikelyToRespond($0, than: $1) }).prefix(
             freeReplicaSlots)
         {
-            connectReplica(id)
+            dialReplicaOrQueue(id)
         }
     }
 
     /// Handles a connection that is being removed: revokes its permit to replicate, and schedules a redial of its replica.
     mutating func handleReplicaLinkClosed(_ id: LinkID) {
-        retrySubscriberDial(on: id)
+        scheduleRetryIfDiallingSubscriber(on: id)
         links[id]?.replicaPermit?.revoke()
         links[id]?.replicaPermit = nil
-        guard let peer = dialledReplica(of: id) ?? replicaID(on: id), var replica = replicas[peer] else {
+        guard let peer = replicaBeingDialled(on: id) ?? replicaID(on: id), var replica = replicas[peer] else {
             return
         }
         if replica.link == id { replica.link = nil }
@@ -157,7 +157,7 @@ extension SidecarCore {
             at: now.monotonic + min(delay * backoffFactor, Limits.replicaRedialDelayMaximum * 3))
     }
 
-    private func dialledReplica(of id: LinkID) -> InstanceID? {
+    private func replicaBeingDialled(on id: LinkID) -> InstanceID? {
         if case .diallingReplica(let instance)? = links[id]?.phase { return instance }
         return nil
     }
@@ -188,20 +188,20 @@ extension SidecarCore {
             let decision = authorizer.mayReplicate(peer, at: now)
             switch (decision.isAllowed, links[id]?.replicaPermit) {
             case (true, let permit?): permit.revalidate()
-            case (true, nil): links[id]?.replicaPermit = authorizer.permit(for: decision)
+            case (true, nil): links[id]?.replicaPermit = authorizer.makeFlowPermit(for: decision)
             case (false, let permit?):
                 permit.revoke()
                 links[id]?.replicaPermit = nil
             case (false, nil): break
             }
         }
-        updateReachableReplicas()
+        updateAndReportReachableReplicas()
     }
 
     /// Reauthorizes replication after session `id` has received a HEAD frame, which reports the peer's policy version. If that
     /// session is still allowed, the other sessions aren't checked. Each session receives the frame every few seconds, so
     /// checking all of them each time would take quadratic time.
-    mutating func reauthorizeReplicas(afterHeadOn id: LinkID) {
+    mutating func reauthorizeReplicas(afterPolicyHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
         else { return reauthorizeReplicas() }
@@ -210,18 +210,18 @@ extension SidecarCore {
     }
 
     /// Reports all reachable replicas to the state store that has just started.
-    mutating func handleStateStoreStart() {
+    mutating func handleStateStoreStarted() {
         isStateRunning = true
-        updateReachableReplicas()
+        updateAndReportReachableReplicas()
     }
 
     /// Closes the replica sessions, so that peers reconnect and send a hello to the restarted store.
-    mutating func handleStateStoreStop() {
+    mutating func handleStateStoreStopped() {
         isStateRunning = false
         for id in links.keys.sorted() where replicaID(on: id) != nil { closeSession(id, .sessionLost) }
     }
 
-    private mutating func updateReachableReplicas() {
+    private mutating func updateAndReportReachableReplicas() {
         var open: [InstanceID: LinkID] = [:]
         for id in links.keys.sorted() where links[id]?.replicaPermit != nil {
             guard let peer = replicaID(on: id) else { continue }
@@ -245,7 +245,7 @@ extension SidecarCore {
                 effects.append(.replicaUp(peer))
             }
         }
-        connectWaitingReplicas()
+        dialQueuedReplicas()
     }
 
     /// Sets the limits on replicas.
@@ -253,7 +253,7 @@ extension SidecarCore {
     /// - Parameters:
     ///   - peers: the maximum number of connected replicas.
     ///   - known: the maximum number of stored announcements.
-    package mutating func setReplicaLimits(connected peers: Int, announced known: Int) {
+    package mutating func setReplicaLimits(maxConnected peers: Int, maxAnnounced known: Int) {
         replicaPeersMaximum = peers
         knownReplicasMaximum = known
     }
@@ -297,8 +297,8 @@ extension Authorizer {
     /// Decides whether this workload's state may be exchanged with the peer.
     func mayReplicate(_ peer: Peer, at now: Now) -> Decision {
         guard peer.workload == configuration.workload else { return .deny("another workload's replica") }
-        if let refusal = sessionDenial(of: peer, at: now) { return refusal }
-        if let refusal = replicationDenial(from: peer, at: now) { return refusal }
+        if let refusal = denialIfSessionIsInvalid(with: peer, at: now) { return refusal }
+        if let refusal = policyDenialOfReplication(with: peer, at: now) { return refusal }
         return .allow("replica")
     }
 }

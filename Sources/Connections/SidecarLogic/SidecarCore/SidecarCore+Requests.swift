@@ -21,7 +21,7 @@ package struct RequestConnectionInfo: Hashable {
 
 extension SidecarCore {
     /// Returns the caller of an inbound flow, the served port that it connected to, and its source endpoint.
-    package func inboundConnectionInfo(of id: FlowHandle) -> (
+    package func callerInfo(ofInboundFlow id: FlowHandle) -> (
         subject: RequestConnectionInfo, source: Endpoint
     )? {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
@@ -50,10 +50,11 @@ extension SidecarCore {
         let name: String = MeshDNSNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
-            source: FlowRecord.Party(
+            source: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: flow.source),
-            destination: FlowRecord.Party(identity: "\(callee)", version: "", endpoint: flow.destination),
-            isAllowed: false, rule: RequestRefusal.failure(reason).rule,
+            destination: FlowRecord.CallerOrCallee(
+                identity: "\(callee)", version: "", endpoint: flow.destination),
+            isAllowed: false, rule: RequestRefusalReason.failure(reason).rule,
             head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
             reason: .limit,
@@ -64,7 +65,7 @@ extension SidecarCore {
     /// Records an HTTP request that was refused, or that would have been refused outside audit mode.
     ///
     /// - Parameter id: the request's flow, which may have closed, or nil for a client of the workload's own published port.
-    mutating func recordRefusedRequest(_ refused: RefusedRequest, on id: FlowHandle?) {
+    mutating func recordRefusedRequest(_ refused: RefusedRequestDetails, on id: FlowHandle?) {
         guard let credential else { return }
         let own = credential.certificate
         let peer = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(refused.peer))
@@ -77,9 +78,9 @@ extension SidecarCore {
         let record = FlowRecord(
             time: now.wall, event: refused.isEnforced ? .denied : .minute, flow: nil, direction: .inbound,
             port: refused.port,
-            source: FlowRecord.Party(
+            source: FlowRecord.CallerOrCallee(
                 identity: id == nil ? "" : "\(peer)", version: version ?? "", endpoint: refused.source),
-            destination: FlowRecord.Party(
+            destination: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion,
                 endpoint: ownAddress.map { Endpoint($0, refused.port.port) }),
             isAllowed: !refused.isEnforced,

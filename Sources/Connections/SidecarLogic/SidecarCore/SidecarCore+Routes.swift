@@ -16,8 +16,8 @@ extension SidecarCore {
         var statistics: [InstancePort: InstanceStatistics] = [:]
         /// The sequence that distributes flows over the shares of a traffic split. Created for the first flow that is subject to
         /// a split.
-        var spread: TrafficSplitSequence?
-        var subsets: [InstanceSubset: SubsetRoute] = [:]
+        var spread: TrafficSplitPointGenerator?
+        var subsets: [InstanceSubset: SubsetRoutingState] = [:]
     }
 
     struct InstancePort: Hashable {
@@ -60,12 +60,12 @@ extension SidecarCore {
     /// Chooses among the instances that can accept the flow immediately.
     mutating func chooseInstance(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
-        if let preferred = preferredInstanceLink(of: flow) { return preferred }
+        if let preferred = linkChosenByHTTPBalancer(for: flow) { return preferred }
         let all = candidateInstances(for: flow)
         guard all.count > 1 else { return all.first?.link }
-        var split: (shares: VersionShares, point: UInt64)?
+        var split: (shares: ParsedTrafficSplit, point: UInt64)?
         if flow.route.subset?.isVersion != true, let shares = splits[flow.workload] {
-            let point = flow.route.point ?? nextTrafficSplitPoint(of: flow.workload)
+            let point = flow.route.point ?? nextTrafficSplitSelector(of: flow.workload)
             flows[id]?.route.point = point
             split = (shares, point)
         }
@@ -75,8 +75,8 @@ extension SidecarCore {
 
     private func candidateInstances(for flow: Flow) -> [InstanceSelector.Candidate] {
         (callees[flow.workload]?.sessions ?? []).compactMap { id in
-            guard !flow.refusals.contains(id), subsetContains(flow.route.subset, id),
-                portAvailability(flow.port, on: id) == .open
+            guard !flow.refusals.contains(id), subsetContains(flow.route.subset, session: id),
+                instanceAvailability(forPort: flow.port, onSession: id) == .open
             else { return nil }
             return candidateInstance(id, flow.workload, flow.port)
         }
@@ -89,7 +89,7 @@ extension SidecarCore {
         let place = InstancePort(instance: instance, port: port)
         return InstanceSelector.Candidate(
             link: id, locality: locality(of: id), version: link.route.version,
-            experience: statisticsCountingOpenTrialFlow(
+            experience: statisticsIncludingRecoveryProbe(
                 callees[name]?.routes.statistics[place] ?? InstanceStatistics()),
             others: link.route.reportedLoad.map { reportedLoad in
                 Double(reportedLoad.others)
@@ -99,7 +99,7 @@ extension SidecarCore {
 
     /// Returns the statistics, updated with a success if the instance's trial flow has received a response but is still open. An
     /// instance that is excluded from load balancing gets a trial flow to test whether it has recovered.
-    private func statisticsCountingOpenTrialFlow(_ experience: InstanceStatistics) -> InstanceStatistics {
+    private func statisticsIncludingRecoveryProbe(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
         }
@@ -108,16 +108,16 @@ extension SidecarCore {
         return experience
     }
 
-    mutating func nextTrafficSplitPoint(of name: WorkloadName) -> UInt64 {
+    mutating func nextTrafficSplitSelector(of name: WorkloadName) -> UInt64 {
         var spread = callees[name]?.routes.spread ?? makeTrafficSplitSequence(of: name)
         defer { callees[name]?.routes.spread = spread }
-        return spread.nextPoint()
+        return spread.nextPointOnCircle()
     }
 
     /// Creates the sequence that distributes flows over a traffic split. Callee instances number their callers. This caller's
     /// number determines where the sequence starts; without a number, the start is random. The number is taken from the instance
     /// with the lowest ID, so that all callers share one numbering.
-    private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitSequence {
+    private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitPointGenerator {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
                 let instance = link.session?.certificate.instance
@@ -125,15 +125,15 @@ extension SidecarCore {
             return (instance, reportedLoad.load.caller)
         }
         let first = numbers.min { $0.0.bytes.lexicographicallyPrecedes($1.0.bytes) }
-        return first.map { TrafficSplitSequence(caller: UInt64($0.1)) }
-            ?? TrafficSplitSequence(at: chances.next())
+        return first.map { TrafficSplitPointGenerator(caller: UInt64($0.1)) }
+            ?? TrafficSplitPointGenerator(at: chances.next())
     }
 
-    func locality(of id: LinkID) -> Locality {
+    func locality(of id: LinkID) -> InstanceProximity {
         locality(issuerKeyID: links[id]?.session?.certificate.issuerKeyID, zone(of: id))
     }
 
-    private func locality(issuerKeyID: [UInt8]?, _ zone: Zone?) -> Locality {
+    private func locality(issuerKeyID: [UInt8]?, _ zone: Zone?) -> InstanceProximity {
         if issuerKeyID != nil, issuerKeyID == credential?.certificate.issuerKeyID { return .host }
         return zone != nil && zone == endpoints.zone ? .zone : .elsewhere
     }
@@ -148,7 +148,7 @@ extension SidecarCore {
 
     /// Returns the sort key for dialling an instance: nearest first, then in an order that differs for each caller. Otherwise,
     /// short-lived callers would all send their only flow to the same instance.
-    func dialPriority(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
+    func dialSortKey(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(
             issuerKeyID: provider?.certificate.issuerKeyID, provider?.announcement.zone)

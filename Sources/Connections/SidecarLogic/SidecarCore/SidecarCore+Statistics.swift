@@ -5,8 +5,8 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    mutating func updateStatistics(
-        of target: InstancePort, _ callee: WorkloadName,
+    mutating func updateInstanceStatistics(
+        of target: InstancePort, callee: WorkloadName,
         _ update: (inout InstanceStatistics, MonotonicTime) -> Void
     ) {
         callees.modifyValue(callee) { [now] in
@@ -15,23 +15,25 @@ extension SidecarCore {
     }
 
     /// Attributes an outbound flow to the instance at the other end of `link`.
-    mutating func trackFlowStart(_ id: FlowHandle, _ link: LinkID) {
+    mutating func attributeFlowToInstance(_ id: FlowHandle, session link: LinkID) {
         guard let flow = flows[id], flow.direction == .outbound,
             let instance = links[link]?.session?.certificate.instance
         else { return }
         let target = InstancePort(instance: instance, port: flow.port)
-        if callees[flow.workload]?.routes.statistics[target] == nil { pruneStatistics(flow.workload) }
+        if callees[flow.workload]?.routes.statistics[target] == nil {
+            pruneInstanceStatistics(ofCallee: flow.workload)
+        }
         flows.modifyValue(id) {
             ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
         // An HTTP upstream flow isn't counted itself, because its requests are counted instead.
-        updateStatistics(of: target, flow.workload) {
+        updateInstanceStatistics(of: target, callee: flow.workload) {
             $0.recordFlowStart(id, isCounted: flow.route.connection == nil, at: $1)
         }
     }
 
-    private mutating func pruneStatistics(_ name: WorkloadName) {
+    private mutating func pruneInstanceStatistics(ofCallee name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
         callees[name]?.routes.statistics = callee.routes.statistics.filter { target, experience in
@@ -41,24 +43,28 @@ extension SidecarCore {
     }
 
     /// Updates the instance's statistics when a flow closes or moves to another instance.
-    mutating func trackFlowEnd(_ id: FlowHandle, _ reason: CloseReason) {
+    mutating func recordFlowEndInStatistics(_ id: FlowHandle, reason: CloseReason) {
         recordLatency(id)
         guard let flow = flows[id], let target = flow.route.target else { return }
-        if let failure = instanceFailureReason(of: flow, reason) {
+        if let failure = reasonToBlameInstance(for: flow, closeReason: reason) {
             var isOut = false
-            updateStatistics(of: target, flow.workload) { isOut = $0.recordFailure(id, failure, at: $1) }
+            updateInstanceStatistics(of: target, callee: flow.workload) {
+                isOut = $0.recordFailure(id, failure, at: $1)
+            }
             if isOut {
                 log(
                     .warning,
                     "instance \(target.instance) of \(flow.workload) is temporarily excluded: it \(failure)")
             }
         }
-        updateStatistics(of: target, flow.workload) { experience, _ in experience.recordFlowEnd(id) }
+        updateInstanceStatistics(of: target, callee: flow.workload) { experience, _ in
+            experience.recordFlowEnd(id)
+        }
         flows.modifyValue(id) { $0.route.target = nil }
     }
 
     /// Returns why the closed flow counts as a failure of its instance, or nil if it doesn't.
-    private func instanceFailureReason(of flow: Flow, _ reason: CloseReason) -> String? {
+    private func reasonToBlameInstance(for flow: Flow, closeReason reason: CloseReason) -> String? {
         guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
         guard let acceptedAt = flow.route.acceptedAt else {
             switch reason {
@@ -75,14 +81,15 @@ extension SidecarCore {
             return "resets connections"
         }
         // A missing response is not a failure if no instance ever responds on this port.
-        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout, hasPortEverResponded(flow)
+        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout,
+            hasAnyInstanceResponded(onPortOf: flow)
         else {
             return nil
         }
         return "leaves requests unanswered"
     }
 
-    private func hasPortEverResponded(_ flow: Flow) -> Bool {
+    private func hasAnyInstanceResponded(onPortOf flow: Flow) -> Bool {
         callees[flow.workload]?.routes.statistics.contains {
             $0.key.port == flow.port && $0.value.averageLatency != nil
         } == true
@@ -101,31 +108,31 @@ extension SidecarCore {
         }
         let answer = measured ?? permit.meter?.answerLatency
         let duration = (acceptedAt - flow.since) + (answer ?? .seconds(0))
-        updateStatistics(of: target, flow.workload) {
+        updateInstanceStatistics(of: target, callee: flow.workload) {
             $0.recordSuccess()
-            $0.recordLatency(after: duration, at: $1)
+            $0.addLatencySample(duration, at: $1)
         }
     }
 
     // MARK: Load
 
     /// Assigns a sequence number to a calling peer, unless it already has one.
-    mutating func assignCallerSequenceNumber(_ id: LinkID) {
+    mutating func numberCallerSessionIfNeeded(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount
         callerCount &+= 1
     }
 
-    func ownLoadReport(for link: Link) -> InstanceLoad {
+    func currentLoadReport(for link: PeerConnectionState) -> InstanceLoad {
         InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
     }
 
     /// Reports this instance's load to a caller if it differs significantly from the last report.
     mutating func reportLoad(on id: LinkID) {
         guard let link = links[id], link.sentVerdicts != nil,
-            ownLoadReport(for: link).differsSignificantly(from: link.sentVerdicts?.load)
+            currentLoadReport(for: link).differsSignificantly(from: link.sentVerdicts?.load)
         else { return }
-        sendVerdicts(on: id)
+        sendPortVerdicts(on: id)
     }
 
     /// Stores the load that a callee's instance reports.

@@ -25,7 +25,7 @@ extension SidecarCore {
         var isInstance: Bool { if case .instance = self { true } else { false } }
     }
 
-    struct SubsetRoute {
+    struct SubsetRoutingState {
         /// The subset's virtual address. Nil for `.ownHost`, whose flows arrive through a published port.
         var address: UInt32?
         /// Whether the workload's program has looked up the subset's name or connected to its address.
@@ -38,12 +38,12 @@ extension SidecarCore {
     // MARK: Subset membership
 
     /// Returns the subset that an address represents, or nil for a whole workload's address.
-    func subset(at address: UInt32) -> InstanceSubset? {
+    func instanceSubset(forAddress address: UInt32) -> InstanceSubset? {
         addresses?.instanceTag(at: address).map { .instance($0) }
             ?? addresses?.version(at: address).map { .version($0) }
     }
 
-    func subsetContains(_ subset: InstanceSubset?, _ id: LinkID) -> Bool {
+    func subsetContains(_ subset: InstanceSubset?, session id: LinkID) -> Bool {
         switch subset {
         case nil: true
         case .version(let version)?: links[id]?.route.version.map(version.isPrefix) ?? false
@@ -52,7 +52,9 @@ extension SidecarCore {
         }
     }
 
-    private func subsetContains(_ subset: InstanceSubset, _ provider: AnnouncedInstance) -> Bool {
+    private func subsetContains(_ subset: InstanceSubset, announcedInstance provider: DiscoveredInstance)
+        -> Bool
+    {
         switch subset {
         case .version(let version):
             version.isPrefix(of: VersionPrefix(stated: provider.certificate.workloadVersion))
@@ -63,10 +65,10 @@ extension SidecarCore {
 
     /// Returns the callee's sessions in `subset`, or all of them if it is nil. Sessions of instances that share a label are
     /// sorted by instance ID.
-    func sessions(of name: WorkloadName, in subset: InstanceSubset?) -> [LinkID] {
+    func calleeSessionIDs(of name: WorkloadName, in subset: InstanceSubset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
-        let members: [LinkID] = all.filter { subsetContains(subset, $0) }
+        let members: [LinkID] = all.filter { subsetContains(subset, session: $0) }
         guard subset.isInstance, members.count > 1 else { return members }
         func instanceIDBytes(_ link: LinkID) -> [UInt8] {
             links[link]?.session?.certificate.instance?.bytes ?? []
@@ -75,15 +77,15 @@ extension SidecarCore {
     }
 
     /// Whether any instance in the subset is announced or connected.
-    func hasInstance(_ subset: InstanceSubset, of name: WorkloadName) -> Bool {
+    func hasInstance(in subset: InstanceSubset, of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
-        return callee.sessions.contains { subsetContains(subset, $0) }
-            || callee.providers.values.contains { subsetContains(subset, $0) }
+        return callee.sessions.contains { subsetContains(subset, session: $0) }
+            || callee.providers.values.contains { subsetContains(subset, announcedInstance: $0) }
     }
 
     /// Returns the instances to dial beyond the session limit, so that each subset in use has a session.
     func instancesNeededForSubsets(
-        _ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID]
+        among others: ArraySlice<InstanceID>, of name: WorkloadName, alreadyDialled dialled: [InstanceID]
     )
         -> [InstanceID]
     {
@@ -95,11 +97,12 @@ extension SidecarCore {
         let known: Int = coming.count
         for subset in wanted {
             func isMember(_ id: InstanceID) -> Bool {
-                callee.providers[id].map { subsetContains(subset, $0) } ?? false
+                callee.providers[id].map { subsetContains(subset, announcedInstance: $0) } ?? false
             }
             guard
                 !callee.sessions.contains(where: {
-                    subsetContains(subset, $0) && (subset.isVersion || !allowsNoPorts($0))
+                    subsetContains(subset, session: $0)
+                        && (subset.isVersion || !instanceAllowsNoPorts(onSession: $0))
                 }),
                 !coming.contains(where: isMember), let first = others.first(where: isMember)
             else { continue }
@@ -109,30 +112,30 @@ extension SidecarCore {
     }
 
     /// Marks a subset of the callee's instances as in use, updates the callee's listeners, and connects to the callee.
-    mutating func startUsingSubset(_ subset: InstanceSubset, of name: WorkloadName) {
+    mutating func markSubsetInUseAndConnect(_ subset: InstanceSubset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
         refreshListeners(of: name)
-        connectToCallee(name)
+        connectToCalleeInstances(of: name)
     }
 
     // MARK: Listeners
 
     /// Opens and closes the listeners of each instance subset to match its instances' verdicts (which ports they allow).
-    mutating func refreshSubsetListeners(of name: WorkloadName) {
+    mutating func syncSubsetListenersWithVerdicts(of name: WorkloadName) {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
             guard let address = route.address else { continue }
-            let reported = mergedPortVerdicts(of: name, in: subset).filter { $0.verdict == .allow }
-            var wanted = Set(reported.map(\.port).filter(callee.interest.covers)).union(route.awaited)
+            let reported = mostPermissivePortVerdicts(of: name, in: subset).filter { $0.verdict == .allow }
+            var wanted = Set(reported.map(\.port).filter(callee.interest.includesPort)).union(route.awaited)
             if isStopping || !route.isWanted && wanted.count > Limits.eagerListenersMaximum { wanted = [] }
-            changeListeners(at: address, from: route.listeners, to: wanted)
+            openAndCloseListeners(at: address, from: route.listeners, to: wanted)
             callees[name]?.routes.subsets[subset]?.listeners = wanted
         }
     }
 
     /// The listeners of a callee and of its subsets, by their IPv4 addresses.
-    func listeners(of callee: Callee) -> [(address: UInt32, ports: Set<ServicePort>)] {
+    func listeners(of callee: CalleeState) -> [(address: UInt32, ports: Set<ServicePort>)] {
         [(callee.address, callee.listeners)]
             + callee.routes.subsets.sorted { $0.key < $1.key }.compactMap { _, route in
                 route.address.map { ($0, route.listeners) }

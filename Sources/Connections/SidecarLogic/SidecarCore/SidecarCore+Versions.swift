@@ -14,9 +14,9 @@ extension SidecarCore {
     mutating func applyTrafficSplits() {
         let stated = exchange?.store.highestValidPolicy?.document.splits ?? []
         let before = splits
-        splits = Dictionary(stated.map { ($0.workload, VersionShares($0)) }) { first, _ in first }
+        splits = Dictionary(stated.map { ($0.workload, ParsedTrafficSplit($0)) }) { first, _ in first }
         for name in Set(before.keys).union(splits.keys) where before[name]?.since != splits[name]?.since {
-            connectToCallee(name)
+            connectToCalleeInstances(of: name)
         }
     }
 
@@ -29,15 +29,16 @@ extension SidecarCore {
 
     /// Returns a version's address, assigning one if needed. Returns nil if no instance runs the version, or if no more addresses
     /// can be assigned.
-    mutating func assignVersionAddress(_ version: VersionPrefix, of name: WorkloadName) -> UInt32? {
-        guard let callee = callees[name], hasInstance(.version(version), of: name) else { return nil }
+    mutating func getOrAssignAddress(forVersion version: VersionPrefix, of name: WorkloadName) -> UInt32? {
+        guard let callee = callees[name], hasInstance(in: .version(version), of: name) else { return nil }
         if let known = callee.routes.subsets[.version(version)] { return known.address }
         guard callee.routes.subsets.keys.count(where: \.isVersion) < Limits.versionNamesMaximum,
             let (address, isNew) = addresses?.assignAddress(to: name, version: version)
         else { return nil }
-        if isNew { persistAddresses() }
-        callees[name]?.routes.subsets[.version(version)] = SubsetRoute(address: address, isWanted: false)
-        startUsingSubset(.version(version), of: name)
+        if isNew { persistVirtualAddressTable() }
+        callees[name]?.routes.subsets[.version(version)] = SubsetRoutingState(
+            address: address, isWanted: false)
+        markSubsetInUseAndConnect(.version(version), of: name)
         return address
     }
 }

@@ -46,8 +46,8 @@ package struct SidecarCore {
     var addresses: VirtualAddressTable?
     /// The virtual address table that the previous sidecar process saved. The core adopts the table once it knows the trust domain.
     let restoredAddresses: VirtualAddressTable?
-    var endpoints = OwnEndpoints()
-    var detours = FallbackRelays()
+    var endpoints = OwnReachableEndpoints()
+    var detours = FallbackRelayInfo()
     /// The static key used before the last renewal. It is retained because a callback request may have been encrypted to it.
     var previousStaticKey: X25519KeyPair?
     var handledCallbacks = RecentCallbackIDs()
@@ -58,8 +58,8 @@ package struct SidecarCore {
     var isNodeConnected = false
     var announcedSequence: UInt64 = 0
 
-    var callees: [WorkloadName: Callee] = [:]
-    var links: [LinkID: Link] = [:]
+    var callees: [WorkloadName: CalleeState] = [:]
+    var links: [LinkID: PeerConnectionState] = [:]
     var flows: [FlowHandle: Flow] = [:]
     /// The other replicas of this workload's state store. Empty if it has no store.
     var replicas: [InstanceID: Replica] = [:]
@@ -94,7 +94,7 @@ package struct SidecarCore {
     var isStopping = false
     /// The policy's traffic splits: for each workload, the weights of its versions. `chances`, below, is the random source for
     /// load balancing.
-    var splits: [WorkloadName: VersionShares] = [:]
+    var splits: [WorkloadName: ParsedTrafficSplit] = [:]
     var chances: SeededRandom
     /// The number of callers that have been given a sequence number. The next caller gets this value as its number.
     var callerCount: UInt32 = 0
@@ -132,7 +132,7 @@ package struct SidecarCore {
     /// The ports that gateways may connect to (`gatewayPorts`) and on which the program is listening.
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy enforces.
-    package internal(set) var portProxyRules = PortProxyRules()
+    package internal(set) var portProxyRules = PortProxyAdmissionRules()
     /// Detects stale `portProxyRules`: the `decisionEpoch`, `isBlockedByRecordQueue` and beacon expiry they were computed from.
     private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
@@ -239,67 +239,75 @@ package struct SidecarCore {
             portProxyInputs = basis
             updatePortProxy()
         }
-        updateRoutes(after: input)
+        sendChangedRoutesToBalancer(after: input)
     }
 
     private mutating func handle(_ input: Input) {
         switch input {
         case .credential(let credential): adoptCredential(credential)
         case .renewalFailed(let problem): handleRenewalFailure(problem)
-        case .policy(let bytes): handleStoredPolicy(bytes)
-        case .policyRead(let result, let head): handleParsedPolicy(result, as: head)
-        case .beacon(let bytes): handleBeacon(bytes)
+        case .policy(let bytes): loadOrDeferPersistedPolicy(bytes)
+        case .policyRead(let result, let head): handleBackgroundPolicyParse(result, head: head)
+        case .beacon(let bytes): handlePolicyBeacon(bytes)
         case .nodePolicy(let message): handlePolicyMessage(message, from: .node)
         case .listening(let endpoints, let relays, let callable, let zone):
-            announceEndpoints(OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
-        case .detours(let places, let isOpen): detours = FallbackRelays(endpoints: places, isOpen: isOpen)
+            updateAndAnnounceOwnEndpoints(
+                OwnReachableEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
+        case .detours(let places, let isOpen): detours = FallbackRelayInfo(endpoints: places, isOpen: isOpen)
         case .configuration(let configuration): applyConfiguration(configuration)
         case .hasIPv6:
             (wantsIPv6, portProxyInputs) = (true, nil)
             enableIPv6()
         case .nodeConnected: handleNodeConnected()
         case .announcement(let bytes, let certificates): handleAnnouncement(bytes, certificates)
-        case .tombstone(let bytes): handleTombstone(bytes)
-        case .callRequested(let sealed, let issuer, let places): handleCallbackRequest(sealed, issuer, places)
+        case .tombstone(let bytes): handleInstanceTombstone(bytes)
+        case .callRequested(let sealed, let issuer, let places):
+            connectBackToCaller(
+                encryptedRequest: sealed, callerIssuerKeyID: issuer, callerHostEndpoints: places)
         case .nameQuery(let query, let question): handleNameQuery(query, question)
-        case .wanted(let name): startUsingCallee(name)
+        case .wanted(let name): subscribeAndConnectToCallee(name)
         case .seesRefusedDials: seesRefusedDials = true
         case .dialHeld(let id, let dial): handlePausedConnectionAttempt(id, dial)
-        case .portsSeen(let link): answerPortQuery(by: link)
-        case .dialRefused(let dial): recordRefusedDial(dial)
-        case .pinged(let address): handlePing(address)
+        case .portsSeen(let link): answerPortQueryAfterScan(on: link)
+        case .dialRefused(let dial): recordConnectionWithoutListener(dial)
+        case .pinged(let address): probeCalleeForPing(to: address)
         case .workloadDialled(let flow, let source, let destination, let flowProtocol):
             handleOutboundOpen(flow, source, destination, flowProtocol)
-        case .linkEstablished(let link, let peer, let path): handleLinkEstablished(link, peer, path)
-        case .linkRenewed(let link, let peer): handleLinkRenewed(link, peer)
-        case .linkClosed(let link, let reason, let detail): handleLinkClosed(link, reason, detail)
+        case .linkEstablished(let link, let peer, let path):
+            handleSessionEstablished(link, peer: peer, connectionPath: path)
+        case .linkRenewed(let link, let peer): handlePeerReauthenticated(on: link, peer: peer)
+        case .linkClosed(let link, let reason, let detail):
+            handleSessionClosed(link, reason: reason, detail: detail)
         case .frame(let link, let frame): handleFrame(frame, on: link)
         case .inboundOpen(let flow, let link, let stream, let open):
             handleInboundOpen(flow, link, stream, open)
         case .streamOpened(let flow, let stream): handleStreamOpened(flow, stream)
-        case .offerFailed(let flow, let link, let reason): handleStreamOfferFailure(flow, link, reason)
-        case .delivered(let flow): handleFlowDelivered(flow)
+        case .offerFailed(let flow, let link, let reason):
+            retryFlowAfterFailedOffer(flow, onSession: link, reason: reason)
+        case .delivered(let flow): acceptDeliveredInboundFlow(flow)
         case .deliveryFailed(let flow, let reason): handleDeliveryFailure(flow, reason)
         case .flowEnded(let flow, let reason): handleFlowEnded(flow, reason)
         case .lookedUp(let host, let result): handleLookupResult(host, result)
         case .egressAttempted(let source, let destination, let flowProtocol, let isAllowed):
-            recordEgressAttempt(source, destination, flowProtocol, isAllowed)
+            recordEgressAttempt(
+                from: source, to: destination, flowProtocol: flowProtocol, isAllowed: isAllowed)
         case .egressLimited(let source, let destination, let flowProtocol):
             recordEgressLimitReached(source, destination, flowProtocol)
         case .egressEnded(let source, let destination, let flowProtocol, let sent, let received, let why):
             recordEgressClose(source, destination, flowProtocol, sent: sent, received: received, why)
         case .probed(let port, let isUp): handleProbeResult(port, isUp)
-        case .stateBegan: handleStateStoreStart()
-        case .stateEnded: handleStateStoreStop()
+        case .stateBegan: handleStateStoreStarted()
+        case .stateEnded: handleStateStoreStopped()
         case .replicate(let message, let replica): sendStateMessage(message, to: replica)
         case .cameToPortProxy(let reports): handlePortProxyReports(reports)
         case .requestRefused(let refused, let flow): recordRefusedRequest(refused, on: flow)
-        case .requestRevoked(let flow): cutFlow(flow, .policy, notifyPeer: true)
-        case .clientCame(let flow, let client, let line): handleOutsideClient(flow, client, by: line)
+        case .requestRevoked(let flow): cutFlow(flow, reason: .policy, notifyPeer: true)
+        case .clientCame(let flow, let client, let line):
+            forwardOutsideClientToCallee(flow: flow, client: client, publication: line)
         case .balancing(let input): handleBalancingInput(input)
-        case .leaving: announceReplacement()
+        case .leaving: announceOwnReplacement()
         case .programExited: startDraining()
-        case .cutCalls(let name, let port): cutOutboundFlows(to: name, port)
+        case .cutCalls(let name, let port): cutOutboundFlows(to: name, port: port)
         case .listens(let listeners): updateServedPorts(from: listeners)
         case .recordsPressed(let isPressed): setRecordQueueFull(isPressed)
         case .clockStepped: handleClockStep()
@@ -313,35 +321,35 @@ package struct SidecarCore {
         while let timer = timers.popDue(at: now.monotonic) {
             switch timer {
             case .query(let query): handleNameQueryTimeout(query)
-            case .wait(let flow): cutFlow(flow, .unreachable, notifyPeer: true)
-            case .minute(let flow): writeInterimFlowRecord(flow)
-            case .redial(let callee, _): connectToCallee(callee)
+            case .wait(let flow): cutFlow(flow, reason: .unreachable, notifyPeer: true)
+            case .minute(let flow): emitPeriodicFlowRecord(flow)
+            case .redial(let callee, _): connectToCalleeInstances(of: callee)
             case .discoveryGrace(let callee): handleDiscoveryTimeout(callee)
             case .answer(let flow): handleAcceptTimeout(flow)
-            case .redialReplica(let instance): connectReplica(instance)
+            case .redialReplica(let instance): dialReplicaOrQueue(instance)
             case .subscriberRetry(let instance): handleSubscriberRetryTimer(instance)
             case .call(let name, let instance): handleCallbackRequestTimer(name, instance)
             case .callbackTimeout(let link): handleCallbackTimeout(link)
-            case .directPathRetry(let link): retryDirectPath(link)
-            case .headDue(let link): sendPolicyHeads(on: link)
-            case .lease(let link): handleLeaseExpiry(link)
+            case .directPathRetry(let link): retryDirectPathForRelayedSession(link)
+            case .headDue(let link): sendPolicyVersions(on: link)
+            case .lease(let link): handleSessionLeaseExpiry(link)
             case .peerExpiry(let link): checkPeerCertificateExpiry(link)
             case .ownExpiry: checkOwnCertificateExpiry()
-            case .retirement(let link): closeRetiredSessionIfIdle(link)
+            case .retirement(let link): closeRetiredSessionIfNoFlows(link)
             case .probe(let port): handleProbeTimer(port)
             case .renewal: requestCertificateRenewal()
             case .renewalAlarm: warnIfRenewalIsOverdue()
             case .announcement: registerWithNode()
             case .policyAnswer: handlePolicyFetchTimeout()
             case .policyChange: handlePolicyChangeTimer()
-            case .policyFloor: enforceMinimumPolicy()
+            case .policyFloor: enforceCertificateMinimumPolicy()
             case .egressName(let host): refreshEgressName(host)
             case .ports: requestPortScan()
-            case .question(let callee): finishPortQuery(callee)
+            case .question(let callee): finishPortQuery(forCallee: callee)
             case .livenessProbe(let link): handleLivenessTimer(link)
             case .replicaProbe(let link): handleReplicaProbeTimer(link)
-            case .successor(let callee, let subset): handleReplacementTimeout(callee, subset)
-            case .instanceDial(let dial): releaseInstanceDial(dial)
+            case .successor(let callee, let subset): stopWaitingForReplacement(of: callee, in: subset)
+            case .instanceDial(let dial): resumePausedInstanceDial(dial)
             }
         }
     }
@@ -353,14 +361,14 @@ package struct SidecarCore {
 
 extension SidecarCore {
     /// A workload listed in `calls`.
-    struct Callee {
-        var interest: CalledPorts
+    struct CalleeState {
+        var interest: CallerDeclaredPorts
         var address: UInt32
         /// Whether the sidecar should stay connected to this callee. Becomes true when the callee is first used, or at startup if
         /// its entry in `calls` lists no port, and then stays true.
         var isWanted = false
         var topic: TopicID?
-        var providers: [InstanceID: AnnouncedInstance] = [:]
+        var providers: [InstanceID: DiscoveredInstance] = [:]
         /// The sessions that can carry flows, one per callee instance. Among equally good sessions, the earliest in the list wins.
         var sessions: [LinkID] = []
         /// Whether initial discovery is over: the callee's instances have reported which ports they allow, or have timed out.
@@ -396,7 +404,7 @@ extension SidecarCore {
     }
 
     /// An instance of another workload or replica, as known from its announcement.
-    struct AnnouncedInstance {
+    struct DiscoveredInstance {
         var announcement: Announcement
         var certificate: Certificate
         var issuer: Certificate
@@ -411,9 +419,9 @@ extension SidecarCore {
         var subject: PolicySubject? { PolicySubject(certificate, issuer: issuer) }
     }
 
-    struct Link {
+    struct PeerConnectionState {
         /// A caller's query for the program's listening ports.
-        struct PortQuery {
+        struct ListeningPortsQuery {
             var number: UInt64
             /// Whether the program's listening ports have been scanned since the query arrived.
             var isSeen = false
@@ -438,22 +446,22 @@ extension SidecarCore {
         /// The number of failed dials before this session was established. The failure count returns to this value if the peer
         /// refuses this workload.
         var earlierFailures: UInt64 = 0
-        var path = SessionConnectionPath.direct
+        var path = SessionConnectionKind.direct
         /// The reason why the session isn't a direct connection to the peer, or nil if it is one.
         var obstacle: String?
-        /// Whether another session with the same instance has superseded this one; see `retireSession`.
+        /// Whether another session with the same instance has superseded this one; see `retireDuplicateSession`.
         var isRetired = false
         /// The sequence number of the peer's trust bundle, or nil until the peer reports it. Peers of release 0.1.0 never report it.
         var peerBundle: UInt64?
         /// This workload's ports that the peer lists in its `calls`, or nil until the peer sends that list.
-        var interest: CalledPorts?
+        var interest: CallerDeclaredPorts?
         /// The peer's pending port query.
-        var question: PortQuery?
+        var question: ListeningPortsQuery?
         /// Whether the peer has ever answered a listening-ports query with a reply that echoes the query's number.
         var supportsPortQueries = false
-        var sentVerdicts: PortVerdicts?
+        var sentVerdicts: PortAccessDecisions?
         /// The peer's latest verdicts (allow, deny or down) for the ports that this workload calls. Nil until the first arrive.
-        var verdicts: PortVerdicts?
+        var verdicts: PortAccessDecisions?
         var liveness = SessionLiveness()
         var initialAddresses = AddressesAtSessionStart()
         var flows: [StreamID: FlowHandle] = [:]

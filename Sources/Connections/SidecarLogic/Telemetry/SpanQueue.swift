@@ -33,7 +33,7 @@ package struct SpanQueue: Sendable {
     /// Queues a record for export, ignoring records that aren't spans. Returns false if the queue is full.
     @discardableResult
     package mutating func append(_ record: FlowRecord, at now: MonotonicTime) -> Bool {
-        guard FlowSpans.isExportedAsSpan(record) else { return true }
+        guard FlowSpanEncoder.isExportedAsSpan(record) else { return true }
         guard waiting.count + sending.count < Limits.spanQueueMaximum else {
             droppedCount &+= 1
             return false
@@ -71,9 +71,9 @@ package struct SpanQueue: Sendable {
     ///   - rejected: the number of spans that the collector rejected from an otherwise accepted request.
     ///   - wait: the retry delay that a busy collector has requested.
     ///   - jitter: a random number that spreads out the retries of a host's sidecars.
-    package mutating func handleReply(
-        _ reply: ExportOutcome, at now: MonotonicTime, rejected: UInt64 = 0,
-        wait: MonotonicTime.Duration? = nil,
+    package mutating func handleExportOutcome(
+        _ reply: ExportOutcome, at now: MonotonicTime, rejectedCount rejected: UInt64 = 0,
+        retryAfter wait: MonotonicTime.Duration? = nil,
         jitter: UInt8 = 0
     ) {
         defer { sending = [] }

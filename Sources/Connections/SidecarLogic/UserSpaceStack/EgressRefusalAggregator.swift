@@ -5,33 +5,33 @@ import Workloads
 /// Aggregates refused egress attempts, so that a program's endless retries don't fill the log. The first refusal of each kind is
 /// reported immediately, and repeats within a second are reported together.
 struct EgressRefusalAggregator: Sendable {
-    private struct Kind: Hashable {
-        var refusal: EgressReport.Refusal
+    private struct RefusalKey: Hashable {
+        var refusal: EgressFlowReport.Refusal
         var flowProtocol: FlowProtocol
         var destination: IPv4Endpoint
     }
 
-    private struct Entry {
+    private struct AggregatedRefusals {
         var tuple: FourTuple
         var attempts: UInt32 = 0
         var since: MonotonicTime
     }
 
     enum ReportTiming: Equatable {
-        case now(EgressReport)
+        case now(EgressFlowReport)
         case later
         /// The refusal isn't reported, because the table of refusal kinds is full.
         case never
     }
 
-    private var entries: [Kind: Entry] = [:]
+    private var entries: [RefusalKey: AggregatedRefusals] = [:]
 
     var isEmpty: Bool { entries.isEmpty }
 
-    mutating func add(
-        _ refusal: EgressReport.Refusal, _ flow: StackFlow, _ tuple: FourTuple, at now: MonotonicTime
+    mutating func recordRefusal(
+        _ refusal: EgressFlowReport.Refusal, flow: StackFlowKey, tuple: FourTuple, at now: MonotonicTime
     ) -> ReportTiming {
-        let kind = Kind(
+        let kind = RefusalKey(
             refusal: refusal, flowProtocol: flow.flowProtocol, destination: flow.destination)
         if let entry = entries[kind] {
             entries[kind]?.tuple = tuple
@@ -39,22 +39,22 @@ struct EgressRefusalAggregator: Sendable {
             return .later
         }
         guard entries.count < Limits.stackRefusalsMaximum else { return .never }
-        entries[kind] = Entry(tuple: tuple, since: now)
-        return .now(EgressReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
+        entries[kind] = AggregatedRefusals(tuple: tuple, since: now)
+        return .now(EgressFlowReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
     }
 
     /// Returns a report for each kind of refusal whose repeats have been counted for a second. Kinds without repeats are removed
     /// from the table.
-    mutating func takeDueReports(at now: MonotonicTime) -> [EgressReport] {
-        var reports: [EgressReport] = []
+    mutating func takeDueReports(at now: MonotonicTime) -> [EgressFlowReport] {
+        var reports: [EgressFlowReport] = []
         for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {
             if entry.attempts == 0 {
                 entries[kind] = nil
             } else {
                 reports.append(
-                    EgressReport(
+                    EgressFlowReport(
                         kind.flowProtocol, entry.tuple, .refused(kind.refusal, attempts: entry.attempts)))
-                entries[kind] = Entry(tuple: entry.tuple, since: now)
+                entries[kind] = AggregatedRefusals(tuple: entry.tuple, since: now)
             }
         }
         return reports

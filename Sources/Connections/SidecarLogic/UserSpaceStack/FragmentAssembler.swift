@@ -89,7 +89,7 @@ struct FragmentAssembler: Sendable {
     }
 
     /// Undoes the `add` that completed the datagram `whole`, as if its last fragment hadn't arrived.
-    mutating func undoReassembly(_ whole: [UInt8], without fragment: IPv4Fragment) {
+    mutating func restorePartialDatagram(from whole: [UInt8], without fragment: IPv4Fragment) {
         let key = Key(destination: fragment.destination, identification: fragment.identification)
         storePartialDatagram(PartialDatagram(key: key, bytes: Array(whole.dropLast(fragment.payload.count))))
     }

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 import Workloads
 
-private enum StackMessageTag {
+private enum UserSpaceStackMessageTag {
     static let ready: UInt8 = 1
     static let question: UInt8 = 2
     static let flow: UInt8 = 3
@@ -35,61 +35,69 @@ private enum StackMessageTag {
     static let closed: UInt8 = 3
 }
 
-extension StackReport {
+extension UserSpaceStackReport {
     package func encoded() -> [UInt8] {
         switch self {
-        case .ready: return encodeStackMessage(StackMessageTag.ready) { _ in }
-        case .settled: return encodeStackMessage(StackMessageTag.settled) { _ in }
+        case .ready: return encodeStackMessage(UserSpaceStackMessageTag.ready) { _ in }
+        case .settled: return encodeStackMessage(UserSpaceStackMessageTag.settled) { _ in }
         case .backlog(let connections, let bytes):
-            return encodeStackMessage(StackMessageTag.backlog) {
+            return encodeStackMessage(UserSpaceStackMessageTag.backlog) {
                 $0.appendBigEndian32(connections)
                 $0.appendBigEndian32(bytes)
             }
         case .ended(let id, let isClean):
-            return encodeStackMessage(StackMessageTag.ended) {
+            return encodeStackMessage(UserSpaceStackMessageTag.ended) {
                 $0.appendBigEndian64(id.number)
                 $0.append(isClean ? 1 : 0)
             }
         case .question(let id, let tuple):
-            return encodeStackMessage(StackMessageTag.question) {
+            return encodeStackMessage(UserSpaceStackMessageTag.question) {
                 $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
         case .flow(let id, let tuple):
-            return encodeStackMessage(StackMessageTag.flow) {
+            return encodeStackMessage(UserSpaceStackMessageTag.flow) {
                 $0.appendBigEndian64(id.number)
                 $0.append(tuple)
             }
-        case .datagram(let tuple, let data): return encodedDatagram(tuple, data)
-        case .egress(let report): return encodeStackMessage(StackMessageTag.egress) { report.append(to: &$0) }
+        case .datagram(let tuple, let data): return encodeDatagramMessage(tuple, payload: data)
+        case .egress(let report):
+            return encodeStackMessage(UserSpaceStackMessageTag.egress) { report.append(to: &$0) }
         case .counters(let counters):
-            return encodeStackMessage(StackMessageTag.counters) {
-                for field in StackCounters.fields { $0.appendBigEndian64(counters[keyPath: field]) }
+            return encodeStackMessage(UserSpaceStackMessageTag.counters) {
+                for field in UserSpaceStackFrameCounters.fields {
+                    $0.appendBigEndian64(counters[keyPath: field])
+                }
             }
         }
     }
 
-    package init(_ bytes: ArraySlice<UInt8>) throws(StackMessageError) {
-        var reader = try StackMessageReader(bytes)
+    package init(_ bytes: ArraySlice<UInt8>) throws(UserSpaceStackMessageError) {
+        var reader = try UserSpaceStackMessageReader(bytes)
         switch reader.kind {
-        case StackMessageTag.ready: self = .ready
-        case StackMessageTag.settled: self = .settled
-        case StackMessageTag.backlog:
+        case UserSpaceStackMessageTag.ready: self = .ready
+        case UserSpaceStackMessageTag.settled: self = .settled
+        case UserSpaceStackMessageTag.backlog:
             self = .backlog(connections: try reader.readUInt32(), bytes: try reader.readUInt32())
-        case StackMessageTag.ended:
-            let id = StackConnectionID(number: try reader.readUInt64())
+        case UserSpaceStackMessageTag.ended:
+            let id = UserSpaceStackConnectionID(number: try reader.readUInt64())
             let isClean: UInt8 = try reader.readUInt8()
             guard isClean <= 1 else { throw reader.malformedError }
             self = .ended(id, isClean: isClean == 1)
-        case StackMessageTag.question:
-            self = .question(StackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
-        case StackMessageTag.flow:
-            self = .flow(StackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
-        case StackMessageTag.datagram: self = .datagram(try reader.readFourTuple(), try reader.readPayload())
-        case StackMessageTag.egress: self = .egress(try EgressReport(&reader))
-        case StackMessageTag.counters:
-            var counters = StackCounters()
-            for field in StackCounters.fields { counters[keyPath: field] = try reader.readUInt64() }
+        case UserSpaceStackMessageTag.question:
+            self = .question(
+                UserSpaceStackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
+        case UserSpaceStackMessageTag.flow:
+            self = .flow(
+                UserSpaceStackConnectionID(number: try reader.readUInt64()), try reader.readFourTuple())
+        case UserSpaceStackMessageTag.datagram:
+            self = .datagram(try reader.readFourTuple(), try reader.readPayload())
+        case UserSpaceStackMessageTag.egress: self = .egress(try EgressFlowReport(&reader))
+        case UserSpaceStackMessageTag.counters:
+            var counters = UserSpaceStackFrameCounters()
+            for field in UserSpaceStackFrameCounters.fields {
+                counters[keyPath: field] = try reader.readUInt64()
+            }
             self = .counters(counters)
         default: throw reader.malformedError
         }
@@ -97,103 +105,108 @@ extension StackReport {
     }
 }
 
-extension StackCommand {
+extension UserSpaceStackCommand {
     package func encoded() -> [UInt8] {
         switch self {
         case .answer(let id, let answer):
-            encodeStackMessage(StackMessageTag.answer) {
+            encodeStackMessage(UserSpaceStackMessageTag.answer) {
                 $0.appendBigEndian64(id.number)
                 $0.append(answer.rawValue)
             }
-        case .serve(let endpoint): encodeStackMessage(StackMessageTag.serve) { $0.append(endpoint) }
-        case .withdraw(let endpoint): encodeStackMessage(StackMessageTag.withdraw) { $0.append(endpoint) }
-        case .datagram(let tuple, let data): encodedDatagram(tuple, data)
-        case .unreachable(let tuple): encodeStackMessage(StackMessageTag.unreachable) { $0.append(tuple) }
-        case .reset(let tuple): encodeStackMessage(StackMessageTag.reset) { $0.append(tuple) }
+        case .serve(let endpoint): encodeStackMessage(UserSpaceStackMessageTag.serve) { $0.append(endpoint) }
+        case .withdraw(let endpoint):
+            encodeStackMessage(UserSpaceStackMessageTag.withdraw) { $0.append(endpoint) }
+        case .datagram(let tuple, let data): encodeDatagramMessage(tuple, payload: data)
+        case .unreachable(let tuple):
+            encodeStackMessage(UserSpaceStackMessageTag.unreachable) { $0.append(tuple) }
+        case .reset(let tuple): encodeStackMessage(UserSpaceStackMessageTag.reset) { $0.append(tuple) }
         case .allow(let endpoint, let flowProtocol, let until):
-            encodeStackMessage(StackMessageTag.allow) {
+            encodeStackMessage(UserSpaceStackMessageTag.allow) {
                 $0.append(endpoint)
                 $0.append(flowProtocol.rawValue)
                 $0.appendExpiry(until)
             }
         case .revoke(let endpoint, let flowProtocol):
-            encodeStackMessage(StackMessageTag.revoke) {
+            encodeStackMessage(UserSpaceStackMessageTag.revoke) {
                 $0.append(endpoint)
                 $0.append(flowProtocol.rawValue)
             }
         case .allowRange(let range, let until):
-            encodeStackMessage(StackMessageTag.allowRange) {
+            encodeStackMessage(UserSpaceStackMessageTag.allowRange) {
                 $0.append(range)
                 $0.appendExpiry(until)
             }
-        case .revokeRange(let range): encodeStackMessage(StackMessageTag.revokeRange) { $0.append(range) }
+        case .revokeRange(let range):
+            encodeStackMessage(UserSpaceStackMessageTag.revokeRange) { $0.append(range) }
         case .resetAfterData(let tuple):
-            encodeStackMessage(StackMessageTag.resetAfterData) { $0.append(tuple) }
-        case .finish(let tuple): encodeStackMessage(StackMessageTag.finish) { $0.append(tuple) }
-        case .exchangeEnds: encodeStackMessage(StackMessageTag.exchangeEnds) { _ in }
-        case .abandon: encodeStackMessage(StackMessageTag.abandon) { _ in }
-        case .settle: encodeStackMessage(StackMessageTag.settle) { _ in }
-        case .disown(let tuple): encodeStackMessage(StackMessageTag.disown) { $0.append(tuple) }
+            encodeStackMessage(UserSpaceStackMessageTag.resetAfterData) { $0.append(tuple) }
+        case .finish(let tuple): encodeStackMessage(UserSpaceStackMessageTag.finish) { $0.append(tuple) }
+        case .exchangeEnds: encodeStackMessage(UserSpaceStackMessageTag.exchangeEnds) { _ in }
+        case .abandon: encodeStackMessage(UserSpaceStackMessageTag.abandon) { _ in }
+        case .settle: encodeStackMessage(UserSpaceStackMessageTag.settle) { _ in }
+        case .disown(let tuple): encodeStackMessage(UserSpaceStackMessageTag.disown) { $0.append(tuple) }
         }
     }
 
-    package init(_ bytes: ArraySlice<UInt8>) throws(StackMessageError) {
-        var reader = try StackMessageReader(bytes)
+    package init(_ bytes: ArraySlice<UInt8>) throws(UserSpaceStackMessageError) {
+        var reader = try UserSpaceStackMessageReader(bytes)
         switch reader.kind {
-        case StackMessageTag.answer:
-            let id = StackConnectionID(number: try reader.readUInt64())
-            guard let answer = StackConnectionVerdict(rawValue: try reader.readUInt8()) else {
+        case UserSpaceStackMessageTag.answer:
+            let id = UserSpaceStackConnectionID(number: try reader.readUInt64())
+            guard let answer = UserSpaceStackConnectionVerdict(rawValue: try reader.readUInt8()) else {
                 throw reader.malformedError
             }
             self = .answer(id, answer)
-        case StackMessageTag.serve: self = .serve(try reader.readEndpoint())
-        case StackMessageTag.withdraw: self = .withdraw(try reader.readEndpoint())
-        case StackMessageTag.datagram: self = .datagram(try reader.readFourTuple(), try reader.readPayload())
-        case StackMessageTag.unreachable: self = .unreachable(try reader.readFourTuple())
-        case StackMessageTag.reset: self = .reset(try reader.readFourTuple())
-        case StackMessageTag.allow:
+        case UserSpaceStackMessageTag.serve: self = .serve(try reader.readEndpoint())
+        case UserSpaceStackMessageTag.withdraw: self = .withdraw(try reader.readEndpoint())
+        case UserSpaceStackMessageTag.datagram:
+            self = .datagram(try reader.readFourTuple(), try reader.readPayload())
+        case UserSpaceStackMessageTag.unreachable: self = .unreachable(try reader.readFourTuple())
+        case UserSpaceStackMessageTag.reset: self = .reset(try reader.readFourTuple())
+        case UserSpaceStackMessageTag.allow:
             self = .allow(
                 try reader.readEndpoint(), try reader.readFlowProtocol(), until: try reader.readExpiry())
-        case StackMessageTag.revoke: self = .revoke(try reader.readEndpoint(), try reader.readFlowProtocol())
-        case StackMessageTag.allowRange:
+        case UserSpaceStackMessageTag.revoke:
+            self = .revoke(try reader.readEndpoint(), try reader.readFlowProtocol())
+        case UserSpaceStackMessageTag.allowRange:
             self = .allowRange(try reader.readEgressRange(), until: try reader.readExpiry())
-        case StackMessageTag.revokeRange: self = .revokeRange(try reader.readEgressRange())
-        case StackMessageTag.resetAfterData: self = .resetAfterData(try reader.readFourTuple())
-        case StackMessageTag.finish: self = .finish(try reader.readFourTuple())
-        case StackMessageTag.exchangeEnds: self = .exchangeEnds
-        case StackMessageTag.abandon: self = .abandon
-        case StackMessageTag.settle: self = .settle
-        case StackMessageTag.disown: self = .disown(try reader.readFourTuple())
+        case UserSpaceStackMessageTag.revokeRange: self = .revokeRange(try reader.readEgressRange())
+        case UserSpaceStackMessageTag.resetAfterData: self = .resetAfterData(try reader.readFourTuple())
+        case UserSpaceStackMessageTag.finish: self = .finish(try reader.readFourTuple())
+        case UserSpaceStackMessageTag.exchangeEnds: self = .exchangeEnds
+        case UserSpaceStackMessageTag.abandon: self = .abandon
+        case UserSpaceStackMessageTag.settle: self = .settle
+        case UserSpaceStackMessageTag.disown: self = .disown(try reader.readFourTuple())
         default: throw reader.malformedError
         }
         try reader.expectEnd()
     }
 }
 
-extension EgressReport {
+extension EgressFlowReport {
     fileprivate func append(to bytes: inout [UInt8]) {
         bytes.append(flowProtocol.rawValue)
         bytes.append(tuple)
         switch event {
-        case .opened: bytes.append(StackMessageTag.opened)
+        case .opened: bytes.append(UserSpaceStackMessageTag.opened)
         case .refused(let refusal, let attempts):
-            bytes += [StackMessageTag.refused, refusal.rawValue]
+            bytes += [UserSpaceStackMessageTag.refused, refusal.rawValue]
             bytes.appendBigEndian32(attempts)
         case .closed(let end, let sent, let received, let milliseconds):
-            bytes += [StackMessageTag.closed, end.rawValue]
+            bytes += [UserSpaceStackMessageTag.closed, end.rawValue]
             for value in [sent, received, milliseconds] { bytes.appendBigEndian64(value) }
         }
     }
 
-    fileprivate init(_ reader: inout StackMessageReader) throws(StackMessageError) {
+    fileprivate init(_ reader: inout UserSpaceStackMessageReader) throws(UserSpaceStackMessageError) {
         flowProtocol = try reader.readFlowProtocol()
         tuple = try reader.readFourTuple()
         switch try reader.readUInt8() {
-        case StackMessageTag.opened: event = .opened
-        case StackMessageTag.refused:
+        case UserSpaceStackMessageTag.opened: event = .opened
+        case UserSpaceStackMessageTag.refused:
             guard let refusal = Refusal(rawValue: try reader.readUInt8()) else { throw reader.malformedError }
             event = .refused(refusal, attempts: try reader.readUInt32())
-        case StackMessageTag.closed:
+        case UserSpaceStackMessageTag.closed:
             guard let end = CloseCause(rawValue: try reader.readUInt8()) else { throw reader.malformedError }
             event = .closed(
                 end, sent: try reader.readUInt64(), received: try reader.readUInt64(),
@@ -203,8 +216,8 @@ extension EgressReport {
     }
 }
 
-extension StackCounters {
-    fileprivate static var fields: [WritableKeyPath<StackCounters, UInt64>] {
+extension UserSpaceStackFrameCounters {
+    fileprivate static var fields: [WritableKeyPath<UserSpaceStackFrameCounters, UInt64>] {
         [\.frames, \.malformed, \.spoofed, \.fragments, \.unserved, \.refused, \.unreported]
     }
 }
@@ -214,14 +227,14 @@ private func encodeStackMessage(
 ) -> [UInt8] {
     var bytes: [UInt8] = []
     bytes.reserveCapacity(64 + room)
-    bytes.append(StackMessageVersion.current)
+    bytes.append(UserSpaceStackMessageVersion.current)
     bytes.append(kind)
     fields(&bytes)
     return bytes
 }
 
-private func encodedDatagram(_ tuple: FourTuple, _ data: [UInt8]) -> [UInt8] {
-    encodeStackMessage(StackMessageTag.datagram, room: data.count) {
+private func encodeDatagramMessage(_ tuple: FourTuple, payload data: [UInt8]) -> [UInt8] {
+    encodeStackMessage(UserSpaceStackMessageTag.datagram, room: data.count) {
         $0.append(tuple)
         $0 += data
     }
@@ -264,52 +277,52 @@ extension [UInt8] {
     }
 }
 
-private struct StackMessageReader {
+private struct UserSpaceStackMessageReader {
     let kind: UInt8
     private let bytes: ArraySlice<UInt8>
     private var offset: Int
 
-    init(_ bytes: ArraySlice<UInt8>) throws(StackMessageError) {
+    init(_ bytes: ArraySlice<UInt8>) throws(UserSpaceStackMessageError) {
         guard bytes.count >= 2 else { throw .empty }
         let version = bytes[bytes.startIndex]
-        guard version == StackMessageVersion.current else { throw .version(version) }
+        guard version == UserSpaceStackMessageVersion.current else { throw .version(version) }
         kind = bytes[bytes.startIndex + 1]
         offset = bytes.startIndex + 2
         self.bytes = bytes
     }
 
-    var malformedError: StackMessageError { .malformed(kind: kind) }
+    var malformedError: UserSpaceStackMessageError { .malformed(kind: kind) }
 
-    mutating func readUInt8() throws(StackMessageError) -> UInt8 {
+    mutating func readUInt8() throws(UserSpaceStackMessageError) -> UInt8 {
         UInt8(truncatingIfNeeded: try readBigEndian(1))
     }
-    mutating func readUInt16() throws(StackMessageError) -> UInt16 {
+    mutating func readUInt16() throws(UserSpaceStackMessageError) -> UInt16 {
         UInt16(truncatingIfNeeded: try readBigEndian(2))
     }
-    mutating func readUInt32() throws(StackMessageError) -> UInt32 {
+    mutating func readUInt32() throws(UserSpaceStackMessageError) -> UInt32 {
         UInt32(truncatingIfNeeded: try readBigEndian(4))
     }
-    mutating func readUInt64() throws(StackMessageError) -> UInt64 { try readBigEndian(8) }
+    mutating func readUInt64() throws(UserSpaceStackMessageError) -> UInt64 { try readBigEndian(8) }
 
-    mutating func readEndpoint() throws(StackMessageError) -> IPv4Endpoint {
+    mutating func readEndpoint() throws(UserSpaceStackMessageError) -> IPv4Endpoint {
         IPv4Endpoint(IPv4Address(number: try readUInt32()), try readUInt16())
     }
 
-    mutating func readFourTuple() throws(StackMessageError) -> FourTuple {
+    mutating func readFourTuple() throws(UserSpaceStackMessageError) -> FourTuple {
         FourTuple(source: try readEndpoint(), destination: try readEndpoint())
     }
 
-    mutating func readFlowProtocol() throws(StackMessageError) -> FlowProtocol {
+    mutating func readFlowProtocol() throws(UserSpaceStackMessageError) -> FlowProtocol {
         guard let flowProtocol = FlowProtocol(rawValue: try readUInt8()) else { throw malformedError }
         return flowProtocol
     }
 
-    mutating func readExpiry() throws(StackMessageError) -> MonotonicTime? {
+    mutating func readExpiry() throws(UserSpaceStackMessageError) -> MonotonicTime? {
         let number = try readUInt64()
         return number == .max ? nil : MonotonicTime(nanoseconds: number)
     }
 
-    mutating func readEgressRange() throws(StackMessageError) -> EgressRange {
+    mutating func readEgressRange() throws(UserSpaceStackMessageError) -> EgressRange {
         let kind = try readUInt8()
         let address = try readUInt32()
         let length = try readUInt8()
@@ -326,17 +339,17 @@ private struct StackMessageReader {
     }
 
     /// Reads the rest of the message as a datagram's payload.
-    mutating func readPayload() throws(StackMessageError) -> [UInt8] {
+    mutating func readPayload() throws(UserSpaceStackMessageError) -> [UInt8] {
         defer { offset = bytes.endIndex }
         guard bytes.endIndex - offset <= Limits.datagramBytesMaximum else { throw malformedError }
         return Array(bytes[offset...])
     }
 
-    func expectEnd() throws(StackMessageError) {
+    func expectEnd() throws(UserSpaceStackMessageError) {
         guard offset == bytes.endIndex else { throw malformedError }
     }
 
-    private mutating func readBigEndian(_ count: Int) throws(StackMessageError) -> UInt64 {
+    private mutating func readBigEndian(_ count: Int) throws(UserSpaceStackMessageError) -> UInt64 {
         guard bytes.endIndex - offset >= count else { throw malformedError }
         defer { offset += count }
         return bytes[offset..<offset + count].reduce(0) { $0 << 8 | UInt64($1) }

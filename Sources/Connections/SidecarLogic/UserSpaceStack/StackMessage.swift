@@ -12,23 +12,23 @@ import Primitives
 import Workloads
 
 /// Identifies a connection for which the stack requests the sidecar's decision. A stack process never reuses an ID.
-package struct StackConnectionID: Hashable, Sendable {
+package struct UserSpaceStackConnectionID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
 }
 
 /// A message from the user-space stack to the sidecar.
-package enum StackReport: Hashable, Sendable {
+package enum UserSpaceStackReport: Hashable, Sendable {
     /// The stack has entered its sandbox and has started to read frames.
     case ready
     /// The workload is opening a connection to a virtual address. The stack holds the SYN until the sidecar answers.
-    case question(StackConnectionID, FourTuple)
+    case question(UserSpaceStackConnectionID, FourTuple)
     /// The connection is open. Its socket descriptor is attached to the message.
-    case flow(StackConnectionID, FourTuple)
+    case flow(UserSpaceStackConnectionID, FourTuple)
     /// The workload sent a datagram to a virtual address, or a DNS query that the sidecar answers.
     case datagram(FourTuple, [UInt8])
-    case egress(EgressReport)
-    case counters(StackCounters)
+    case egress(EgressFlowReport)
+    case counters(UserSpaceStackFrameCounters)
     /// The reply to `settle`: everything that the workload had sent by then has been processed and reported.
     case settled
     /// The connections and bytes that haven't been delivered yet. Once the sidecar has sent `exchangeEnds`, the stack replies to
@@ -36,12 +36,12 @@ package enum StackReport: Hashable, Sendable {
     case backlog(connections: UInt32, bytes: UInt32)
     /// The workload closed the connection. If `isClean`, it sent a FIN, which follows the bytes in the connection's socket;
     /// otherwise it sent a reset. Sent only after the sidecar has sent `exchangeEnds`.
-    case ended(StackConnectionID, isClean: Bool)
+    case ended(UserSpaceStackConnectionID, isClean: Bool)
 }
 
 /// A message from the sidecar to the user-space stack.
-package enum StackCommand: Hashable, Sendable {
-    case answer(StackConnectionID, StackConnectionVerdict)
+package enum UserSpaceStackCommand: Hashable, Sendable {
+    case answer(UserSpaceStackConnectionID, UserSpaceStackConnectionVerdict)
     /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
@@ -74,7 +74,7 @@ package enum StackCommand: Hashable, Sendable {
     case disown(FourTuple)
 }
 
-package enum StackConnectionVerdict: UInt8, Hashable, Sendable, CaseIterable {
+package enum UserSpaceStackConnectionVerdict: UInt8, Hashable, Sendable, CaseIterable {
     case open = 1
     case refuse = 2
     /// Keep holding the connection while the sidecar connects to the callee. Another answer follows.
@@ -82,7 +82,7 @@ package enum StackConnectionVerdict: UInt8, Hashable, Sendable, CaseIterable {
 }
 
 /// A report about a flow, or a refused attempt, to a destination outside the mesh.
-package struct EgressReport: Hashable, Sendable {
+package struct EgressFlowReport: Hashable, Sendable {
     package enum Event: Hashable, Sendable {
         case opened
         /// The flow was refused. `attempts` counts the identical attempts since the last such report.
@@ -122,7 +122,7 @@ package struct EgressReport: Hashable, Sendable {
 }
 
 /// Counts of the frames received from the workload since the stack started, by outcome.
-package struct StackCounters: Hashable, Sendable {
+package struct UserSpaceStackFrameCounters: Hashable, Sendable {
     package var frames: UInt64 = 0
     /// The number of frames that were too short, had wrong lengths or checksums, or had IPv4 options.
     package var malformed: UInt64 = 0
@@ -133,13 +133,13 @@ package struct StackCounters: Hashable, Sendable {
     /// The number of unsupported frames: IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0
     package var refused: UInt64 = 0
-    /// The number of refused egress attempts that no `EgressReport` includes.
+    /// The number of refused egress attempts that no `EgressFlowReport` includes.
     package var unreported: UInt64 = 0
 
     package init() {}
 }
 
-package enum StackMessageError: Error, Hashable, Sendable, CustomStringConvertible {
+package enum UserSpaceStackMessageError: Error, Hashable, Sendable, CustomStringConvertible {
     case version(UInt8)
     case malformed(kind: UInt8)
     case empty
@@ -147,7 +147,7 @@ package enum StackMessageError: Error, Hashable, Sendable, CustomStringConvertib
     package var description: String {
         switch self {
         case .version(let version):
-            "received message version \(version), expected \(StackMessageVersion.current): "
+            "received message version \(version), expected \(UserSpaceStackMessageVersion.current): "
                 + "mesh-sidecar was replaced on disk; restart the workload"
         case .malformed(let kind): "received a malformed message of kind \(kind)"
         case .empty: "received a message without a header"
@@ -155,6 +155,6 @@ package enum StackMessageError: Error, Hashable, Sendable, CustomStringConvertib
     }
 }
 
-package enum StackMessageVersion {
+package enum UserSpaceStackMessageVersion {
     package static let current: UInt8 = 1
 }

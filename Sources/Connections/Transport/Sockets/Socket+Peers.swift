@@ -63,18 +63,19 @@ extension Socket {
     }
 
     /// Peeks at the first handshake message on a connected socket, without consuming it. Returns nil if it is incomplete or malformed.
-    package static func peekFirstHandshakeMessage(on socket: Int32) -> FirstFlight? {
+    package static func peekFirstHandshakeMessage(on socket: Int32) -> InitialHandshakePacket? {
         var bytes = [UInt8](repeating: 0, count: FirstHandshakeMessageFilter.byteCount)
         let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
         guard count > 0,
-            let length = try? bytes.withBytes({ try FirstFlight.totalByteCount(startingWith: $0) }),
+            let length = try? bytes.withBytes({ try InitialHandshakePacket.totalByteCount(startingWith: $0) }
+            ),
             length <= count
         else { return nil }
-        return try? FirstFlight(parsing: Array(bytes[..<length]))
+        return try? InitialHandshakePacket(parsing: Array(bytes[..<length]))
     }
 
     /// Consumes the preamble that a peer sends when it connects in response to a callback request. The handshake follows the preamble.
-    package static func consumeCallbackPreamble(from socket: Int32) -> Bool {
+    package static func discardReverseConnectionPreamble(from socket: Int32) -> Bool {
         var bytes = [UInt8](repeating: 0, count: HandshakePreamble.byteCount + HandshakePreamble.tagByteCount)
         return recv(socket, &bytes, bytes.count, 0) == bytes.count
     }

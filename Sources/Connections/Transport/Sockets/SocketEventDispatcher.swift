@@ -71,7 +71,7 @@ package final class SocketEventDispatcher {
     package func watchEdgeTriggered(
         _ socket: Int32, for user: any SocketHandler, includingWritability room: Bool = false
     ) -> Bool {
-        setHandler(user, socket)
+        setHandler(user, forSocket: socket)
         let events =
             SocketEventDispatcher.input | SocketEventDispatcher.edge
             | (room ? SocketEventDispatcher.output : 0)
@@ -90,7 +90,7 @@ package final class SocketEventDispatcher {
     /// Watches a socket level-triggered, so that `events` are reported for as long as they hold.
     package func watchLevelTriggered(_ events: UInt32, of socket: Int32, for user: any SocketHandler) -> Bool
     {
-        setHandler(user, socket)
+        setHandler(user, forSocket: socket)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
@@ -99,7 +99,7 @@ package final class SocketEventDispatcher {
 
     /// Reports once that the descriptor is readable. Call this method again for each further event.
     package func watchOnce(_ descriptor: Int32, for user: any SocketHandler) {
-        setHandler(user, descriptor)
+        setHandler(user, forSocket: descriptor)
         let events = SocketEventDispatcher.input | SocketEventDispatcher.oneShot
         if mesh_loop_want(descriptor, events, 1) != 0 { _ = mesh_loop_want(descriptor, events, 0) }
     }
@@ -115,7 +115,7 @@ package final class SocketEventDispatcher {
         if Int(socket) < users.count { users[Int(socket)] = nil }
     }
 
-    private func setHandler(_ user: any SocketHandler, _ socket: Int32) {
+    private func setHandler(_ user: any SocketHandler, forSocket socket: Int32) {
         while users.count <= Int(socket) { users.append(nil) }
         users[Int(socket)] = user
     }
@@ -228,7 +228,7 @@ package final class SocketEventDispatcher {
             }
         }
         if count > 0 {
-            recordBytesRead(count)
+            countBytesForBusyPolling(count)
             if count == limit { readBytes = min(limit * 4, SocketEventDispatcher.readBytesMost) }
             return .bytes(buffer, isAll: count < limit)
         }
@@ -237,7 +237,7 @@ package final class SocketEventDispatcher {
     }
 
     /// Counts bytes that were read without `read`, for `BusyPollingHeuristic`. `read` counts its own bytes.
-    package func recordBytesRead(_ count: Int) { bytesReadInTurn &+= count }
+    package func countBytesForBusyPolling(_ count: Int) { bytesReadInTurn &+= count }
 
     /// A scratch buffer for bytes that are forwarded immediately.
     package var scratch: UnsafeMutableRawBufferPointer {
@@ -266,7 +266,7 @@ package final class SocketEventDispatcher {
     /// - Parameter isLast: whether a FIN follows immediately, so that it may share a packet with the last bytes.
     /// - Returns: the number of bytes sent, 0 if the socket is full, or -1 if the connection has failed.
     package static func send(_ buffers: inout [ByteBuffer], to socket: Int32, isLast: Bool) -> Int {
-        let flags = sendFlags(isLast: isLast)
+        let flags = sendFlags(finFollows: isLast)
         let sent =
             buffers.count == 1
             ? send(buffers[0], to: socket, flags) : send(several: buffers, to: socket, flags)
@@ -286,7 +286,7 @@ package final class SocketEventDispatcher {
         return sent
     }
 
-    package static func sendFlags(isLast: Bool) -> Int32 {
+    package static func sendFlags(finFollows isLast: Bool) -> Int32 {
         Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT) | (isLast ? Int32(MSG_MORE) : 0)
     }
 

@@ -18,13 +18,13 @@ package struct TCPSendPacer {
 
     /// Updates the pace from the socket's TCP statistics, and sets its options to match. Called before large payloads are sent.
     /// The connection works even if an option can't be set.
-    package mutating func updatePacing(_ socket: Int32) {
+    package mutating func updatePacingFromTCPStatistics(socket: Int32) {
         let now = MonotonicTime.current()
         var path = mesh_path()
         guard pace.isSampleDue(at: now), mesh_read_path(socket, &path) == 0 else { return }
         let former: TCPPacingState = pace
-        pace.update(
-            TCPPacingState.TCPStatisticsSample(
+        pace.updatePacing(
+            from: TCPPacingState.TCPStatisticsSample(
                 windowBytes: path.window,
                 roundTrip: MonotonicTime.Duration(nanoseconds: UInt64(path.round_trip) * 1_000),
                 shortestRoundTrip: MonotonicTime.Duration(

@@ -63,13 +63,13 @@ struct GuestRegistrar {
     /// Signs a certificate for a guest, whichever manager created the token. The issuer verifies the request again, because it
     /// doesn't trust the node's check.
     func signGuestCertificate(
-        _ request: GuestRequest, token: SharedGuestToken, isRevoked revokes: ([UInt8]) -> Bool,
+        _ request: GuestJoinRequest, token: SharedGuestToken, isRevoked revokes: ([UInt8]) -> Bool,
         at now: WallTime
     )
         throws -> Certificate
     {
         let bundle: TrustBundle = signer.domain.bundle
-        guard token.isVerified(by: bundle) else { throw JoinRefusal.guestTokenEnded }
+        guard token.hasTrustedSignature(in: bundle) else { throw JoinRefusal.guestTokenEnded }
         guard !revokes(signer.domain.issuerKey.publicKey.keyID) else { throw JoinRefusal.noManagerForGuests }
         return try signer.signGuestCertificate(
             for: token.validateGuestRequest(request, in: bundle.roster, isRevoked: revokes, at: now),

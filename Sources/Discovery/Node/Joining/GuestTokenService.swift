@@ -175,17 +175,17 @@ final class GuestTokenService {
     /// - Parameter reply: receives the response, or nil if the request is malformed, the token is unknown, or the node has no
     ///   trust bundle.
     func handleJoinRequest(
-        _ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestAnswer?) -> Void
+        _ message: [UInt8], in session: InvitationSecret, then reply: @escaping (GuestJoinResponse?) -> Void
     ) {
         runAfterPolicySync { [self] in
-            guard let request = try? GuestRequest(canonical: message), let bundle = node.delegate.bundle,
+            guard let request = try? GuestJoinRequest(canonical: message), let bundle = node.delegate.bundle,
                 let token = token(forSession: session, bundle)
             else { return reply(nil) }
             do throws(JoinRefusal) {
                 _ = try token.validateGuestRequest(
                     request, in: bundle.roster, isRevoked: node.delegate.revokedKeyIDs.contains,
                     at: .current())
-            } catch { return reply(GuestAnswer(refusing: error)) }
+            } catch { return reply(GuestJoinResponse(refusing: error)) }
             requestGuestCertificate(request, token: token) { [self] in reply(makeGuestAnswer(from: $0, token))
             }
         }
@@ -195,22 +195,23 @@ final class GuestTokenService {
     /// signed a second token with the same public key.
     private func token(forSession session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
         let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
-        return found.first { $0.isVerified(by: bundle) } ?? found.first
+        return found.first { $0.hasTrustedSignature(in: bundle) } ?? found.first
     }
 
-    private func makeGuestAnswer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestAnswer {
-        if case .refused(let reason)? = reply { return GuestAnswer(.refused(reason)) }
+    private func makeGuestAnswer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestJoinResponse
+    {
+        if case .refused(let reason)? = reply { return GuestJoinResponse(.refused(reason)) }
         guard case .certificate(let bytes)? = reply, let issuer = try? Certificate(canonical: bytes),
             let first = try? TrustBundle(canonical: token.terms.bundle), let key = node.discoveryKey,
             let name = node.ownName, let roster = node.delegate.bundle?.roster
-        else { return GuestAnswer(refusing: .noManagerForGuests) }
-        return GuestAnswer(
+        else { return GuestJoinResponse(refusing: .noManagerForGuests) }
+        return GuestJoinResponse(
             .admitted(IssuerCertificateGrant(bundle: first, discoveryKey: key, issuer: issuer), by: name),
             statements: roster.statements.filter { !first.roster.statements.contains($0) })
     }
 
     private func requestGuestCertificate(
-        _ request: GuestRequest, token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
+        _ request: GuestJoinRequest, token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
     ) {
         node.askIssuer(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
             if case .certificate? = own { return reply(own) }

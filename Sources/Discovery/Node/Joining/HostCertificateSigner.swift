@@ -32,11 +32,11 @@ struct HostCertificateSigner {
     /// Returns a `HostRegistry` entry built from the certificate that a host presents, or nil without a host certificate. Also
     /// returns nil for a manually signed certificate whose root hasn't been removed, because that certificate must be renewed
     /// manually.
-    func registerEntry(from shown: Certificate?) -> HostRegistry.Host? {
+    func registerEntry(from shown: Certificate?) -> HostRegistry.RegisteredHost? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
         else { return nil }
-        return HostRegistry.Host(name: name, key: shown.signingKey, names: shown.names, joined: now)
+        return HostRegistry.RegisteredHost(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
     /// Returns whether the requesting host may have an operator or policy key. The host must be a manager, or must have had such
@@ -66,9 +66,10 @@ struct HostCertificateSigner {
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
-    func signIssuerCertificate(_ host: HostRegistry.Host) throws -> Certificate {
-        try host.issuerCertificate(
-            of: domain.bundle.trustDomain, by: root, at: now, for: TestOverridableDurations.issuerLifetime,
+    func signIssuerCertificate(_ host: HostRegistry.RegisteredHost) throws -> Certificate {
+        try host.makeIssuerCertificate(
+            trustDomain: domain.bundle.trustDomain, signedBy: root, at: now,
+            lifetime: TestOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
     }
 
@@ -76,7 +77,8 @@ struct HostCertificateSigner {
         -> Certificate
     {
         try token.guestCertificateContents(
-            request, to: domain.bundle.trustDomain, for: TestOverridableDurations.issuerLifetime,
+            for: request, domain: domain.bundle.trustDomain,
+            lifetime: TestOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max), at: now
         ).signed(by: root)
     }

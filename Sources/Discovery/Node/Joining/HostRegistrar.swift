@@ -86,7 +86,7 @@ struct HostRegistrar {
             return .guestToken(token.encoded)
         case .certifyGuest(let token, let request):
             let certificate: Certificate = try makeGuestRegistrar(domain, at: now).signGuestCertificate(
-                GuestRequest(canonical: request), token: SharedGuestToken(canonical: token),
+                GuestJoinRequest(canonical: request), token: SharedGuestToken(canonical: token),
                 isRevoked: revokes,
                 at: now.wall)
             return .certificate(certificate.encoded)
@@ -141,7 +141,7 @@ struct HostRegistrar {
             let roster = domain.bundle.roster
             let key = request.issuerKey.keyID
             let former = try spec.former.map {
-                try HostRegistry.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
+                try HostRegistry.RegisteredHost(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
             }
             let taken =
                 knownHostNames(domain) { $0 == key || revokes($0) }
@@ -222,7 +222,7 @@ struct HostRegistrar {
                 ManagerRegistrar.OfferedRoot(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
             return .done
         }
-        if !signer.mayHoldOperatingKey(request) { _ = try register.operatorHost(for: request) }
+        if !signer.mayHoldOperatingKey(request) { _ = try register.authorizedOperatorHost(for: request) }
         return signer.mayRenewNow(replacing: request.former)
             ? .certificate(try signer.signOperatingCertificate(request).encoded) : .done
     }

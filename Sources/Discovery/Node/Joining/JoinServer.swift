@@ -104,7 +104,7 @@ final class JoinServer {
 
     // MARK: Connections
 
-    func addTagKeys(to keys: inout HandshakeTagKeys) {
+    func addTagKeys(to keys: inout HandshakeTagKeySet) {
         for (place, secret) in guestSecrets.all {
             keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
         }
@@ -114,7 +114,7 @@ final class JoinServer {
     }
 
     /// Serves a connection whose first handshake message identifies an invitation or guest token and has a valid tag.
-    func serveConnection(_ socket: Int32, _ flight: FirstFlight, guests: GuestTokenService) {
+    func serveConnection(_ socket: Int32, _ flight: InitialHandshakePacket, guests: GuestTokenService) {
         let place: TrustDomainID = flight.preamble.domain
         let connection: JoinConnection
         if let secret = invitations[place]?.secret {

@@ -66,7 +66,8 @@ final class HostAnnouncer {
         let reached =
             found.isEmpty
             ? []
-            : advertised.isEmpty ? found.flatMap { HostAddresses.reachableEndpoints(at: $0) } : advertised
+            : advertised.isEmpty
+                ? found.flatMap { HostAddresses.reachableEndpoints(ofListenerAt: $0) } : advertised
         let endpoints = Array(reached.filter { !$0.address.isLoopback }.prefix(Limits.hostEndpointsMaximum))
         if endpoints != self.endpoints {
             self.endpoints = endpoints

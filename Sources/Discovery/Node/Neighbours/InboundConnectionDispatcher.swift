@@ -65,9 +65,9 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     @discardableResult
     func registerKey(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
-    ) -> RelayedCallee? {
+    ) -> RelayedCalleeIdentifiers? {
         let now = MonotonicTime.current()
-        let tagKey = FirstFlight.tagKey(staticKey: key)
+        let tagKey = InitialHandshakePacket.authenticationTagKey(staticKey: key)
         guard process > 0,
             callees[process]?.keys.contains(where: { $0.topic == topic && $0.tagKey == tagKey }) != true
         else { return nil }
@@ -75,13 +75,13 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         callees[process]?.keys.append(
             RegisteredKey(topic: topic, tagKey: tagKey, instance: instance, until: now + Limits.leafLifetime))
         if callees[process]?.connection != nil { changed() }
-        return RelayedCallee(topic: topic, tagKey: tagKey, instance: instance)
+        return RelayedCalleeIdentifiers(topic: topic, tagKey: tagKey, instance: instance)
     }
 
     /// The data that a relay needs to recognize connections to each sidecar on this host.
-    var relayedCallees: [RelayedCallee] {
+    var relayedCallees: [RelayedCalleeIdentifiers] {
         callees.values.flatMap(\.keys).map {
-            RelayedCallee(topic: $0.topic, tagKey: $0.tagKey, instance: $0.instance)
+            RelayedCalleeIdentifiers(topic: $0.topic, tagKey: $0.tagKey, instance: $0.instance)
         }
     }
 
@@ -97,7 +97,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         changed()
     }
 
-    func addTagKeys(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
+    func addTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
         for callee in callees.values where callee.connection != nil {
             for key in callee.keys { keys.addTagKeys([key.tagKey], for: .xk, of: domain, topic: key.topic) }
         }
@@ -106,7 +106,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     /// Passes a connection to the sidecar that it is for, with its first handshake message still unread.
     ///
     /// - Returns: false if no sidecar on this host matches.
-    func passToMatchingSidecar(_ socket: Int32, _ flight: FirstFlight) -> Bool {
+    func passToMatchingSidecar(_ socket: Int32, _ flight: InitialHandshakePacket) -> Bool {
         let callee = callees.values.first { callee in
             callee.connection != nil
                 && callee.keys.contains {

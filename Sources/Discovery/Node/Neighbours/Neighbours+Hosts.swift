@@ -49,7 +49,7 @@ extension Neighbours {
     /// policy. The host doesn't become a neighbour.
     func sendRemovalNotice(to link: NeighbourLink) {
         guard let bundle = delegate.bundle,
-            !bundle.roster.isActiveManagerRemoved(byStatements: link.session.offeredStatements)
+            !bundle.roster.wouldRemoveActiveManager(statements: link.session.offeredStatements)
         else { return link.close(Neighbours.removal) }
         link.isShownRemoval = true
         sendManagerStatements(of: bundle, to: link)

@@ -100,7 +100,8 @@ extension Neighbours {
         }
     }
 
-    private func sendRelayedCallees(_ link: NeighbourLink, _ callees: [RelayedCallee], isAll: Bool) {
+    private func sendRelayedCallees(_ link: NeighbourLink, _ callees: [RelayedCalleeIdentifiers], isAll: Bool)
+    {
         var (rest, isFirst) = (callees[...], isAll)
         repeat {
             link.send(.reach(.relayMe(Array(rest.prefix(Limits.relayedCalleesInMessage)), isAll: isFirst)))
@@ -123,7 +124,7 @@ extension Neighbours {
         guard let endpoint = listeningEndpoint(of: neighbour), let domain, let discoveryKey else { return }
         relays.fetchConnection(
             for: callee, fromRelay: endpoint,
-            firstFlight: number.firstHandshakeMessage(of: domain, discoveryKey))
+            firstFlight: number.encodeCallbackOpeningMessage(domain: domain, discoveryKey: discoveryKey))
     }
 
     /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and the relays through which the

@@ -37,7 +37,7 @@ protocol NeighboursDelegate: AnyObject {
     /// All known hosts, with their current state.
     var hosts: [KnownHost] { get }
     /// The callees that run on hosts which this node can't reach directly, only through a neighbour.
-    var indirectCallees: [RelayedCallee] { get }
+    var indirectCallees: [RelayedCalleeIdentifiers] { get }
     /// Whether the policy in force has removed the host of this link.
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool
     /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalNoticeMessages`.
@@ -83,7 +83,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var internet: DHTHostDiscovery?
     private var timer: Scheduled<Void>?
     private var handshakes: PendingHandshakeLimiter<TopicTable.Neighbour> = {
-        var capacity = HandshakeLimits()
+        var capacity = PendingHandshakeLimits()
         capacity.handshaking = Limits.neighbourHandshakesMaximum
         return PendingHandshakeLimiter(capacity: capacity)
     }()
@@ -116,7 +116,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             },
             announceOnLAN: { [unowned self] in announceOnLAN() },
             looked: { [unowned self] in
-                let addresses = Set(HostAddresses.all(includingIPv6: true))
+                let addresses = Set(HostAddresses.interfaceAddresses(includingIPv6: true))
                 updateKnownHosts(self.delegate.hosts)
                 perform(
                     neighbourhood.updateOwnAddresses(
@@ -271,10 +271,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var isListening: Bool { !listeners.isEmpty }
 
     /// The keys against which the first handshake messages of inbound connections are checked.
-    private var firstFlightKeys: HandshakeTagKeys {
-        var keys = HandshakeTagKeys()
+    private var firstFlightKeys: HandshakeTagKeySet {
+        var keys = HandshakeTagKeySet()
         if let own = credential.current {
-            let key = FirstFlight.tagKey(discoveryKey: own.discoveryKey.bytes)
+            let key = InitialHandshakePacket.authenticationTagKey(discoveryKey: own.discoveryKey.bytes)
             keys.addTagKeys([key], for: .xx, of: own.bundle.id)
             keys.addTagKeys([key], for: .called, of: own.bundle.id)
         }
@@ -302,7 +302,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func logRefusal(_ description: String) { logger.notice("\(description)") }
 
-    func accept(_ socket: Int32, _ flight: FirstFlight) {
+    func accept(_ socket: Int32, _ flight: InitialHandshakePacket) {
         switch flight.preamble.pattern {
         case .invitation: joins.serveConnection(socket, flight, guests: guestTokens)
         case .xk: if !calls.passToMatchingSidecar(socket, flight) { relays.relay(socket, flight) }

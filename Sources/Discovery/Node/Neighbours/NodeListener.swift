@@ -13,7 +13,7 @@ import Transport
 /// Receives the connections of a `NodeListener`. All methods are called on the event loop.
 protocol NodeListenerDelegate: AnyObject {
     /// Handles a connection whose first handshake message is valid and still unread. The delegate takes ownership of the socket.
-    func accept(_ socket: Int32, _ flight: FirstFlight)
+    func accept(_ socket: Int32, _ flight: InitialHandshakePacket)
     /// Reports a refused connection for the log, at most once a second.
     func logRefusal(_ description: String)
 }
@@ -51,7 +51,7 @@ final class NodeListener {
     }
 
     /// Sets the keys that a peer's first handshake message must match.
-    func setKeys(_ keys: HandshakeTagKeys) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
+    func setKeys(_ keys: HandshakeTagKeySet) throws(SystemError) { try acceptor.setHandshakeKeys(keys) }
 
     private func handleAcceptedSocket(_ socket: Int32) {
         acceptor.releasePendingConnectionSlot()

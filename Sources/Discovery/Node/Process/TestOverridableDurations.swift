@@ -19,6 +19,6 @@ enum TestOverridableDurations {
     private static func durationFromEnvironment(_ name: String, default usual: MonotonicTime.Duration)
         -> MonotonicTime.Duration
     {
-        usual.shortened(toSeconds: getenv(name).map { String(cString: $0) })
+        usual.applyingShorterOverride(seconds: getenv(name).map { String(cString: $0) })
     }
 }

@@ -31,9 +31,9 @@ final class RelayServer {
         let until: Scheduled<Void>
     }
 
-    private var callees: [TopicTable.Neighbour: [RelayedCallee]] = [:]
+    private var callees: [TopicTable.Neighbour: [RelayedCalleeIdentifiers]] = [:]
     /// The callees on hosts that this node can reach only through its neighbours.
-    private var further: [RelayedCallee] = []
+    private var further: [RelayedCalleeIdentifiers] = []
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
     private var waiting: [CallbackID: WaitingConnection] = [:]
@@ -81,8 +81,9 @@ final class RelayServer {
 
     /// Registers a neighbour's sidecars as reachable through this relay. If `isAll` is true, `new` replaces that neighbour's
     /// earlier list.
-    func registerCallees(_ new: [RelayedCallee], replacingAll isAll: Bool, of neighbour: TopicTable.Neighbour)
-    {
+    func registerCallees(
+        _ new: [RelayedCalleeIdentifiers], replacingAll isAll: Bool, of neighbour: TopicTable.Neighbour
+    ) {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
         callees[neighbour] = (known + new).suffix(Limits.relayedCalleesMaximum)
@@ -95,13 +96,13 @@ final class RelayServer {
     }
 
     /// Replaces the list of callees on hosts that this node can reach only through its neighbours.
-    func setIndirectCallees(_ further: [RelayedCallee]) {
+    func setIndirectCallees(_ further: [RelayedCalleeIdentifiers]) {
         guard further != self.further else { return }
         self.further = further
         changed()
     }
 
-    func addTagKeys(to keys: inout HandshakeTagKeys, of domain: TrustDomainID) {
+    func addTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
         guard relaying != .off else { return }
         for callee in callees.values.joined() + further {
             keys.addTagKeys([callee.tagKey], for: .xk, of: domain, topic: callee.topic)
@@ -112,8 +113,8 @@ final class RelayServer {
 
     /// Relays a connection whose first handshake message, still unread, is for a sidecar on another host. Aborts the connection
     /// if relaying is off, the relay is full, or no callee matches.
-    func relay(_ socket: Int32, _ flight: FirstFlight) {
-        func callee(among callees: [RelayedCallee]) -> InstanceID? {
+    func relay(_ socket: Int32, _ flight: InitialHandshakePacket) {
+        func callee(among callees: [RelayedCalleeIdentifiers]) -> InstanceID? {
             callees.first {
                 $0.topic == flight.preamble.topic && flight.hasValidTag(for: $0.tagKey)
             }?.instance
@@ -193,7 +194,7 @@ final class RelayServer {
                 splicer = try SocketSplicer()
                 setRelayingMode(relaying)
             }
-            guard Socket.consumeCallbackPreamble(from: socket) else {
+            guard Socket.discardReverseConnectionPreamble(from: socket) else {
                 throw SystemError("recv", code: EPROTO)
             }
             splicer?.startForwarding(between: call.socket, and: socket)

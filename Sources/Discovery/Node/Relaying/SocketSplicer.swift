@@ -231,7 +231,7 @@ private struct SplicerLoop {
             }
             if direction.held > 0, let pipe = direction.pipe {
                 if direction.held >= TCPPacingState.turnBytesMinimum {
-                    direction.pace.updatePacing(direction.to)
+                    direction.pace.updatePacingFromTCPStatistics(socket: direction.to)
                 }
                 let count = mesh_splice(pipe.out, direction.to, direction.held)
                 if count > 0 {

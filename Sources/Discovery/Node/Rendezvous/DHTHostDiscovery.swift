@@ -173,7 +173,7 @@ final class DHTHostDiscovery {
         }
         process?.send(.begin(at: Array(entries.prefix(DHTLimits.entriesMaximum))))
         outcome = DHTNode.SearchOutcome()
-        let (today, other) = facts.key.dhtRendezvousKeys(at: Now.current().wall)
+        let (today, other) = facts.key.dhtKeysForTodayAndAdjacentDay(at: Now.current().wall)
         open = [:]
         for (bytes, port) in [(today, facts.port), (other, nil)] {
             guard let key = DHTKey(bytes) else { continue }

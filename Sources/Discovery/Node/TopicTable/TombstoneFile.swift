@@ -1,4 +1,4 @@
-// The file in which the node records instances, such as those that have exited. `SavedInstanceRecord` defines its format. Records
+// The file in which the node records instances, such as those that have exited. `ExitedInstanceRecord` defines its format. Records
 // are appended, and the file is compacted when it has grown too large.
 
 import Glibc

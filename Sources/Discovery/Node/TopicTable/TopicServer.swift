@@ -153,7 +153,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
     var hosts: [KnownHost] { table.hosts(at: .current()) }
     var revokedKeyIDs: Set<[UInt8]> { table.revokedIssuers }
-    var indirectCallees: [RelayedCallee] { table.calleesOnUnconnectedHosts }
+    var indirectCallees: [RelayedCalleeIdentifiers] { table.calleesOnUnconnectedHosts }
 
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool {
         link.isCertifiedByAny(table.revokedIssuers)
@@ -354,7 +354,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func restoreInstanceRecords() {
         do {
             guard let bytes = try memory.read() else { return }
-            let (memories, isWhole) = try SavedInstanceRecord.decodeList(bytes)
+            let (memories, isWhole) = try ExitedInstanceRecord.decodeList(bytes)
             if !isWhole {
                 logger.notice(
                     """

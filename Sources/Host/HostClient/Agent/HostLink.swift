@@ -61,7 +61,7 @@ package final class HostLink {
 
     package private(set) var stream: FramedStream
     package private(set) var peer: HostPeer!
-    private var transport: NoiseTransport
+    private var transport: NoiseTransportKeys
     /// A reference to the helper workload whose sidecar carries this link. The reference keeps that workload running.
     private var carrier: AnyObject?
     private let isCaller: Bool

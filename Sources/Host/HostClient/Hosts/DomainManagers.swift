@@ -63,12 +63,12 @@ package struct DomainManagers {
     package func takeoverDelays(treatingAsRevoked ending: [[UInt8]] = []) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
-        let silence = Limits.takeoverSilence.shortened(
-            toSeconds: getenv(ManagerTakeoverCheck.variable).map { String(cString: $0) })
+        let silence = Limits.takeoverSilence.applyingShorterOverride(
+            seconds: getenv(ManagerTakeoverCheck.variable).map { String(cString: $0) })
         return ManagerTakeoverCheck(
             hosts: hosts, revoked: revoked.union(ending), silence: silence, at: WallTime.current()
         )
-        .managersSeenTooRecently(in: roster)
+        .managersBlockingTakeover(in: roster)
     }
 
     /// Advice for a domain without a reachable manager. Nil if this host is a manager or has a `problem`, a manager responds, the

@@ -27,12 +27,12 @@ package enum OriginalHostProbe {
     }
 
     package static func readRestorationRecord(from file: String, issuer: SigningPublicKey)
-        -> HostRestorationRecord?
+        -> HostRestoredFromBackupRecord?
     {
         guard FileStatus(file) != nil,
-            let bytes = try? FileContent.read(file, atMost: HostRestorationRecord.bytesMaximum)
+            let bytes = try? FileContent.read(file, atMost: HostRestoredFromBackupRecord.bytesMaximum)
         else { return nil }
-        return HostRestorationRecord(canonical: bytes, of: issuer)
+        return HostRestoredFromBackupRecord(canonical: bytes, of: issuer)
     }
 
     private static func isOriginalResponding(

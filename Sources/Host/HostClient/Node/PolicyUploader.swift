@@ -69,7 +69,7 @@ package struct PolicyUploader: ~Copyable {
             client.send(
                 .policy(
                     .part(
-                        PolicyPart(
+                        PolicyChunk(
                             head: policy.head, offset: UInt32(start), total: UInt32(bytes.count),
                             bytes: Array(bytes[start..<end])))))
             start = end

@@ -41,7 +41,8 @@ package enum StoredPolicies {
     /// Returns all stored policies, merged and compiled for authorization decisions.
     package static func compiledPolicy(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try allPolicies(paths)
-        guard let first = policies.first, let document = PolicyDocument.merged(policies) else { return nil }
+        guard let first = policies.first, let document = PolicyDocument.mergeConcurrentPolicies(policies)
+        else { return nil }
         return CompiledPolicy(document, head: first.head)
     }
 

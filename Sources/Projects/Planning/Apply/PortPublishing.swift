@@ -98,7 +98,7 @@ struct PortPublishing {
             let question = PolicyQuery(
                 from: PolicySubject(caller), to: PolicySubject(callee),
                 port: ServicePort(line.target, line.port.protocol))
-            return policy.verdict(question, at: PolicyClockReadings(draft.facts.now)).isAllowed
+            return policy.verdict(question, at: WallAndSteadyTime(draft.facts.now)).isAllowed
         }
     }
 

@@ -37,7 +37,7 @@ struct GuestTokenAlertDetector {
         let policies: [SignedPolicy] = paths.policyFiles.compactMap {
             FileBytes.read($0, limit: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
         }
-        var review = GuestTokenHealthCheck(
+        var review = GuestTokenDiagnoser(
             bundle, hosts: Array(hosts.values), revoked: policies.revokedKeyIDs, at: .current())
         let problems = store.tokens.compactMap { token in
             review.mostUrgentProblem(of: token).map { (token, $0) }

@@ -8,10 +8,12 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-extension HostRestorationRecord {
+extension HostRestoredFromBackupRecord {
     /// Reads a restoration record. Returns nil if the file is unreadable, or doesn't belong to this host's current issuer.
     init?(in file: String, _ paths: MeshPaths) {
-        guard let bytes = FileBytes.read(file, limit: HostRestorationRecord.bytesMaximum, followsLink: false)
+        guard
+            let bytes = FileBytes.read(
+                file, limit: HostRestoredFromBackupRecord.bytesMaximum, followsLink: false)
         else {
             return nil
         }
@@ -30,7 +32,7 @@ extension ClonedHostDetector {
             let secret = FileBytes.read(paths.withCurrentDomain.issuerKeyFile, limit: 32, followsLink: false),
             secret.count == 32
         else { return nil }
-        let restoration = HostRestorationRecord(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
+        let restoration = HostRestoredFromBackupRecord(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
         self.init(
             RunnerRunIdentity(
                 number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
@@ -43,7 +45,7 @@ final class DuplicateHostDetector {
     private let paths: MeshPaths
     /// Set once another machine has been restored from this host's backup and has replaced this host. Holds that machine's signed
     /// record of the restore.
-    private(set) var replacement: HostRestorationRecord?
+    private(set) var replacement: HostRestoredFromBackupRecord?
     /// Detects another machine that runs from a copy of this host's disk. Nil in the host scope (`OrderScope.host`), or if this
     /// user can't read the host's key.
     private var clones: ClonedHostDetector?
@@ -62,16 +64,17 @@ final class DuplicateHostDetector {
     func observeRunShouldBroadcast(_ mark: RunnerRunIdentity) -> Bool { clones?.observeRun(mark) == true }
 
     func publishRestorationRecord(to store: inout DomainStoreState?) {
-        guard replacement == nil, let own = HostRestorationRecord(in: paths.restoredFile, paths) else {
+        guard replacement == nil, let own = HostRestoredFromBackupRecord(in: paths.restoredFile, paths) else {
             return
         }
-        store?.enqueueWrite(HostRestorationRecord.storeKey(of: host), own.encoded)
+        store?.enqueueWrite(HostRestoredFromBackupRecord.storeKey(of: host), own.encoded)
     }
 
     func receiveRestorationRecord(_ bytes: [UInt8], store: inout DomainStoreState?) {
-        let own = HostRestorationRecord(in: paths.restoredFile, paths)
+        let own = HostRestoredFromBackupRecord(in: paths.restoredFile, paths)
         guard bytes != own?.encoded else { return }
-        guard let heard = HostRestorationRecord(bytes, paths), own.map({ $0.time < heard.time }) ?? true
+        guard let heard = HostRestoredFromBackupRecord(bytes, paths),
+            own.map({ $0.time < heard.time }) ?? true
         else {
             return publishRestorationRecord(to: &store)
         }

@@ -38,7 +38,7 @@ final class HostExclusionDetector {
     }
 
     private func readStoredExclusion() -> HostExclusionReason? {
-        if HostRestorationRecord(in: paths.replacedFile, paths) != nil { return .replaced }
+        if HostRestoredFromBackupRecord(in: paths.replacedFile, paths) != nil { return .replaced }
         // Skip the check if this host has never known another host. That avoids parsing the policy.
         guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
             let issuer = PlacementContext.issuerCertificate(paths),

@@ -133,7 +133,7 @@ extension PlacementContext {
         } else if key.hasPrefix(OrderReaderRegistry.keyPrefix) {
             seals.sealing.receiveReaderRecord(value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
-        } else if key == HostRestorationRecord.storeKey(of: host) {
+        } else if key == HostRestoredFromBackupRecord.storeKey(of: host) {
             duplicates.receiveRestorationRecord(value, store: &store)
         } else if key.hasPrefix(DomainStoreState.statusPrefix) {
             guard let status = seals.sealing.decodeSealedStatus(value),

@@ -79,7 +79,7 @@ extension WorkloadConfiguration.Egress {
     }
 }
 
-extension DecisionPreview.SidecarInputs {
+extension AuthorizationPreview.SidecarInputs {
     /// Describes one end of a connection from a running sidecar's responses.
     ///
     /// - Parameters:

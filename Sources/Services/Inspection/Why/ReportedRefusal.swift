@@ -62,7 +62,7 @@ package struct ReportedRefusal {
         if isCalleeManaged, let callee = workloadName(ofEnd: "dst"), rule == RefusalAdvice.notRunning {
             return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
         }
-        var refusal = RefusalAdvice.Refusal(
+        var refusal = RefusalAdvice.RefusedAttempt(
             rule: rule, direction: isOutbound ? .outbound : .inbound, source: workloadName(ofEnd: "src"),
             destination: workloadName(ofEnd: "dst"), address: record.json["dst"]["addr"].text ?? "",
             port: UInt16(clamping: record.json["port"].integer ?? 0),

@@ -16,7 +16,7 @@ struct ForwardedRequest {
     /// The lowercased tokens of the `Connection` header.
     private var options: Set<String> = []
     /// The role of each header field, in order.
-    private let roles: [HTTPHeaderRole]
+    private let roles: [HTTPHeaderKind]
 
     struct AmbiguousRequestError: Error {
         let reason: String
@@ -25,7 +25,7 @@ struct ForwardedRequest {
     /// Validates the request in `reader`. Throws if different servers could parse it differently.
     init(_ reader: HTTP1Reader) throws(AmbiguousRequestError) {
         method = reader.method
-        roles = reader.fields.map(reader.role)
+        roles = reader.fields.map(reader.headerKind)
         isChunked = reader.isChunked
         hasBody = isChunked || reader.contentLength > 0
         guard reader.isHTTP1 else {
@@ -118,15 +118,17 @@ struct ForwardedRequest {
     func writeFinalChunk(_ reader: HTTP1Reader, to output: inout ByteBuffer) {
         guard isChunked else { return }
         output.writeStaticString("0\r\n")
-        for field in reader.fields where reader.role(of: field) == .other { reader.write(field, to: &output) }
+        for field in reader.fields where reader.headerKind(of: field) == .other {
+            reader.write(field, to: &output)
+        }
         output.writeStaticString("\r\n")
     }
 }
 
-enum HTTPHeaderRole {
+enum HTTPHeaderKind {
     case host, contentLength, transferEncoding, connection, upgrade, expect, removed, invalid, other
 
-    private static let names: [(name: StaticString, role: HTTPHeaderRole)] = [
+    private static let names: [(name: StaticString, role: HTTPHeaderKind)] = [
         ("host", .host), ("content-length", .contentLength), ("transfer-encoding", .transferEncoding),
         ("connection", .connection), ("upgrade", .upgrade), ("expect", .expect), ("mesh-caller", .removed),
         ("keep-alive", .removed), ("proxy-connection", .removed), ("http2-settings", .removed),
@@ -150,8 +152,8 @@ enum HTTPHeaderRole {
 }
 
 extension HTTP1Reader {
-    fileprivate func role(of field: Field) -> HTTPHeaderRole {
-        fieldBytes.withUnsafeBufferPointer { HTTPHeaderRole(UnsafeBufferPointer(rebasing: $0[field.name])) }
+    fileprivate func headerKind(of field: Field) -> HTTPHeaderKind {
+        fieldBytes.withUnsafeBufferPointer { HTTPHeaderKind(UnsafeBufferPointer(rebasing: $0[field.name])) }
     }
 
     fileprivate func lowercasedName(of field: Field) -> String { Self.lowercased(fieldBytes[field.name]) }

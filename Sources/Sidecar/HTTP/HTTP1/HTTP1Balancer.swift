@@ -11,7 +11,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-final class HTTP1Balancer: HTTPRelay {
+final class HTTP1Balancer: HTTPMessageRelay {
     private enum MessagePhase { case head, body, complete }
 
     private let pool: UpstreamPool
@@ -36,7 +36,7 @@ final class HTTP1Balancer: HTTPRelay {
     }
 
     // Authorization rules are ignored here, because the callee's sidecar enforces them.
-    func applyRequestGrant(_ grant: HTTPRequestPermissions) {}
+    func applyRequestPermissions(_ grant: HTTPRequestPermissions) {}
     var deadline: MonotonicTime? { abandonedAt ?? pool.spareDeadline }
     var heldByteCount: Int { 0 }
 
@@ -45,33 +45,35 @@ final class HTTP1Balancer: HTTPRelay {
     private var abandonedAt: MonotonicTime? { caller.hasEnded ? ticket?.overdueAt : nil }
 
     func run(at now: MonotonicTime) -> Bool {
-        while !isTunnel, relayNextStep() {}
-        guard let upstream else { return !caller.isAtEnd && pool.shouldKeepIdleClient() }
-        pool.closeUnused()
+        while !isTunnel, performOneRelayStep() {}
+        guard let upstream else { return !caller.isAtEnd && pool.pruneAndCheckIfClientStaysOpen() }
+        pool.closeUnusedUpstreams()
         guard isTunnel || caller.isReset else {
-            if caller.isAtEnd { upstream.pipe.finish() }
-            if let abandonedAt, abandonedAt <= now { pool.reportRequestResult(&ticket, .cancelled) }
+            if caller.isAtEnd { upstream.pipe.halfCloseAfterFlush() }
+            if let abandonedAt, abandonedAt <= now {
+                pool.reportOutcomeToBalancer(of: &ticket, outcome: .cancelled)
+            }
             return true
         }
-        pool.reportRequestResult(&ticket, .cancelled)
-        copy(from: upstream.pipe, to: caller)
-        copy(from: caller, to: upstream.pipe)
+        pool.reportOutcomeToBalancer(of: &ticket, outcome: .cancelled)
+        forwardAvailableInput(from: upstream.pipe, to: caller)
+        forwardAvailableInput(from: caller, to: upstream.pipe)
         if upstream.pipe.isReset {
-            copy(from: upstream.pipe, to: caller)
-            caller.reset()
+            forwardAvailableInput(from: upstream.pipe, to: caller)
+            caller.flushAndReset()
         }
         return !caller.isReset && !upstream.pipe.isReset && !(caller.isAtEnd && upstream.pipe.isAtEnd)
     }
 
-    private func copy(from source: HTTPProcessStream, to destination: HTTPProcessStream) {
+    private func forwardAvailableInput(from source: HTTPProcessStream, to destination: HTTPProcessStream) {
         while source.hasInput, !destination.isCongested || source.isReset {
             source.consumeInput(destination.write)
         }
-        if source.hasReceivedEnd, !source.hasInput { destination.finish() }
+        if source.hasReceivedEnd, !source.hasInput { destination.halfCloseAfterFlush() }
     }
 
     /// Performs one step of relaying. Returns false if no progress is possible now.
-    private func relayNextStep() -> Bool {
+    private func performOneRelayStep() -> Bool {
         if let upstream, response != .complete, upstream.pipe.hasInput,
             !caller.isCongested || upstream.pipe.isReset
         {
@@ -81,9 +83,9 @@ final class HTTP1Balancer: HTTPRelay {
             upstream.take()?.isInUse = false
             (request, response, isRepeatable, isHeadRequest) = (.head, .head, true, false)
             replay.moveReaderIndex(to: replay.writerIndex)
-            replay.compact()
+            replay.discardReadBytesAndShrink()
         } else if let upstream, upstream.pipe.isAtEnd || isRepeatable && pool.shouldFailOver(upstream) {
-            retry(after: upstream)
+            retryRequestOrTunnel(after: upstream)
         } else if request != .complete, caller.hasInput, upstream?.pipe.isCongested != true {
             caller.read(readRequest)
         } else {
@@ -123,7 +125,7 @@ final class HTTP1Balancer: HTTPRelay {
             let status: Int = responses.status
             if isHeadRequest { responses.skipBody() }
             if status >= 200 || status == 101 {
-                pool.reportRequestResult(&ticket, status < 500 ? .succeeded : .failed)
+                pool.reportOutcomeToBalancer(of: &ticket, outcome: status < 500 ? .succeeded : .failed)
                 response = .body
                 isTunnel = status == 101 || !keepsAlive || !responses.keepsAlive || responses.mayHaveLateChunk
             }
@@ -140,15 +142,15 @@ final class HTTP1Balancer: HTTPRelay {
         upstream?.isInUse = true
     }
 
-    private func retry(after failed: UpstreamConnection) {
-        pool.reportRequestResult(&ticket, caller.hasEnded ? .cancelled : .failed)
+    private func retryRequestOrTunnel(after failed: UpstreamConnection) {
+        pool.reportOutcomeToBalancer(of: &ticket, outcome: caller.hasEnded ? .cancelled : .failed)
         guard isRepeatable, pool.isWorthRetrying(after: failed) else {
             isTunnel = true
             return
         }
-        if !failed.pipe.hasEnded { failed.pipe.abort() }
+        if !failed.pipe.hasEnded { failed.pipe.resetImmediately() }
         pool.remove(failed)
-        pool.countRetry()
+        pool.incrementRetryCounter()
         isRepeatable = false
         chooseUpstream()
         upstream?.pipe.write(&replay)

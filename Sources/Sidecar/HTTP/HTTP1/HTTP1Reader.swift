@@ -172,7 +172,7 @@ final class HTTP1Reader {
         input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
     }
 
-    /// Resets the parser for the next message. A fresh parser keeps no upgrade or keep-alive state, so that `HTTPExchange` alone
+    /// Resets the parser for the next message. A fresh parser keeps no upgrade or keep-alive state, so that `HTTP1ConnectionStateMachine` alone
     /// makes those decisions.
     private func resetForNextMessage() {
         switch kind {
@@ -209,7 +209,7 @@ final class HTTP1Reader {
         Unmanaged<HTTP1Reader>.fromOpaque(parser!.pointee.data).takeUnretainedValue()
     }
 
-    private func pause(at event: Event) -> Int32 {
+    private func pauseParser(reporting event: Event) -> Int32 {
         self.event = event
         isInHead = false
         headRoom = nil
@@ -246,9 +246,9 @@ final class HTTP1Reader {
     private static func makeParserSettings(_ kind: ParseMode) -> UnsafePointer<llhttp_settings_t> {
         let settings: UnsafeMutablePointer<llhttp_settings_t> = .allocate(capacity: 1)
         c_nio_llhttp_settings_init(settings)
-        settings.pointee.on_message_complete = { HTTP1Reader.owningReader($0).pause(at: .end) }
+        settings.pointee.on_message_complete = { HTTP1Reader.owningReader($0).pauseParser(reporting: .end) }
         guard kind != .chunkedBodies else { return UnsafePointer(settings) }
-        settings.pointee.on_headers_complete = { HTTP1Reader.owningReader($0).pause(at: .head) }
+        settings.pointee.on_headers_complete = { HTTP1Reader.owningReader($0).pauseParser(reporting: .head) }
         // Reject the protocols RTSP and ICE, which llhttp also accepts.
         settings.pointee.on_protocol = {
             UnsafeRawBufferPointer(start: $1, count: $2).allSatisfy {

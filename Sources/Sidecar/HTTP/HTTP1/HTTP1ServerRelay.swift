@@ -2,19 +2,19 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-/// Relays HTTP/1 in the server's sidecar, moving bytes between an `HTTPExchange` and the pipes to the client and the program.
-final class HTTP1ServerRelay: HTTPRelay {
+/// Relays HTTP/1 in the server's sidecar, moving bytes between an `HTTP1ConnectionStateMachine` and the pipes to the client and the program.
+final class HTTP1ServerRelay: HTTPMessageRelay {
     private let caller: HTTPProcessStream
     private let program: HTTPProcessStream
-    private let inspection: HTTPInspectionContext
-    private let exchange: HTTPExchange
+    private let inspection: InboundHTTPContext
+    private let exchange: HTTP1ConnectionStateMachine
     private var hasProgramEnded: Bool = false
 
-    init(caller: HTTPProcessStream, program: HTTPProcessStream, _ inspection: HTTPInspectionContext) {
+    init(caller: HTTPProcessStream, program: HTTPProcessStream, _ inspection: InboundHTTPContext) {
         self.caller = caller
         self.program = program
         self.inspection = inspection
-        exchange = HTTPExchange(inspection.grant)
+        exchange = HTTP1ConnectionStateMachine(inspection.grant)
     }
 
     /// The deadline for an incomplete request head. The program receives only complete heads, so its own timeout can't detect a
@@ -23,12 +23,12 @@ final class HTTP1ServerRelay: HTTPRelay {
 
     var heldByteCount: Int { exchange.toCaller.readableBytes }
 
-    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
-        exchange.applyRequestGrant(grant)
+    func applyRequestPermissions(_ grant: HTTPRequestPermissions) {
+        exchange.applyRequestPermissions(grant)
         guard exchange.callerEnding == .reset else { return }
         reportEvents()
         inspection.worker.send(.revoked(inspection.origin.id))
-        caller.abort()
+        caller.resetImmediately()
     }
 
     func run(at now: MonotonicTime) -> Bool {
@@ -41,9 +41,9 @@ final class HTTP1ServerRelay: HTTPRelay {
         let isOver: Bool =
             exchange.isClosed || caller.isReset || program.isReset || caller.isAtEnd && program.isAtEnd
         if isOver {
-            exchange.abandonResponse()
+            exchange.stopAwaitingResponse()
             flush(isLast: true)
-            if exchange.callerEnding == .reset || program.isReset { caller.reset() }
+            if exchange.callerEnding == .reset || program.isReset { caller.flushAndReset() }
         }
         reportEvents()
         return !isOver
@@ -56,7 +56,7 @@ final class HTTP1ServerRelay: HTTPRelay {
             program.consumeInput { exchange.receiveFromProgram($0, at: now) }
         } else if program.hasReceivedEnd, !program.hasInput, !hasProgramEnded {
             hasProgramEnded = true
-            exchange.handleProgramEOF()
+            exchange.forwardProgramEOFToCaller()
         } else if caller.hasInput, exchange.wantsCallerInput || caller.isReset {
             caller.consumeInput { exchange.receiveFromCaller($0, at: now) }
         } else {
@@ -66,14 +66,14 @@ final class HTTP1ServerRelay: HTTPRelay {
     }
 
     private func flush(isLast: Bool = false) {
-        if exchange.programEnding == .reset { program.abort() }
+        if exchange.programEnding == .reset { program.resetImmediately() }
         if isLast || !program.isCongested {
             program.write(&exchange.toProgram)
-            if exchange.programEnding == .finish { program.finish() }
+            if exchange.programEnding == .finish { program.halfCloseAfterFlush() }
         }
         if isLast || !caller.isCongested {
             caller.write(&exchange.toCaller)
-            if exchange.callerEnding == .finish { caller.finish() }
+            if exchange.callerEnding == .finish { caller.halfCloseAfterFlush() }
         }
     }
 

@@ -9,7 +9,7 @@ import NIOHTTP2
 import Primitives
 
 final class HTTP2Stream {
-    enum StreamTerminator {
+    enum EndOfStream {
         case plain
         case trailers(HPACKHeaders)
     }
@@ -24,7 +24,7 @@ final class HTTP2Stream {
     fileprivate(set) var isClosed: Bool = false
     fileprivate var head: (headers: HPACKHeaders, isEnd: Bool)?
     fileprivate var pending = ByteBuffer()
-    fileprivate var ending: StreamTerminator?
+    fileprivate var ending: EndOfStream?
     /// The number of bytes buffered in SwiftNIO until the peer's flow-control window opens.
     fileprivate var blockedByteCount: Int = 0
     fileprivate var window: Int = Limits.http2StreamWindowBytes
@@ -71,7 +71,7 @@ final class HTTP2Connection {
     private var isLost: Bool = false
 
     private let pipe: HTTPProcessStream
-    private let codec: HTTP2Codec
+    private let codec: InMemoryHTTP2Codec
     private let isServer: Bool
     private var events = CircularBuffer<Event>(initialCapacity: 4)
     /// The requests that wait for the server's settings, its stream limit, or room in the pipe.
@@ -95,7 +95,7 @@ final class HTTP2Connection {
 
     init(_ mode: NIOHTTP2Handler.ParserMode, pipe: HTTPProcessStream) {
         self.pipe = pipe
-        codec = HTTP2Codec(mode)
+        codec = InMemoryHTTP2Codec(mode)
         isServer = mode == .server
     }
 
@@ -122,7 +122,7 @@ final class HTTP2Connection {
             if isServer { events.append(.invalid) }
             handleConnectionLoss()
         } else if pipe.unsentByteCount > Self.outputBytesMaximum {
-            pipe.abort()
+            pipe.resetImmediately()
             handleConnectionLoss()
         } else if !pipe.hasInput {
             guard pipe.hasEnded else { return false }
@@ -140,7 +140,7 @@ final class HTTP2Connection {
     private func handleCodecEvents() {
         var index: Int = 0
         while index < codec.events.count {
-            let event: HTTP2Codec.Event = codec.events[index]
+            let event: InMemoryHTTP2Codec.Event = codec.events[index]
             index += 1
             switch event {
             case .received(let frame): receive(frame)
@@ -209,10 +209,10 @@ final class HTTP2Connection {
 
     // MARK: Sending
 
-    func announce(maxConcurrentStreams streamsMaximum: Int) {
+    func sendSettings(maxConcurrentStreams streamsMaximum: Int) {
         let maximum: Int = min(streamsMaximum, Limits.http2StreamsMaximum)
         guard maximum != announcedMaximum else { return }
-        codec.announce(maxConcurrentStreams: maximum, isInitialSettings: announcedMaximum == nil)
+        codec.sendStreamLimitSetting(maximum, patchesInitialSettings: announcedMaximum == nil)
         announcedMaximum = maximum
     }
 
@@ -244,27 +244,27 @@ final class HTTP2Connection {
         if !stream.isClosed { codec.send(.headers(.init(headers: headers, endStream: isEnd)), on: stream.id) }
     }
 
-    func send(_ bytes: ByteBuffer, ending: HTTP2Stream.StreamTerminator?, on stream: HTTP2Stream) {
+    func send(_ bytes: ByteBuffer, ending: HTTP2Stream.EndOfStream?, on stream: HTTP2Stream) {
         guard !stream.isClosed else { return }
         if bytes.readableBytes > 0 { stream.pending.writeImmutableBuffer(bytes) }
         stream.ending = ending
-        enqueue(stream)
+        enqueueForSending(stream)
     }
 
     /// Tells the client to stop sending, once it has the whole response.
     func stopClientUpload(of stream: HTTP2Stream) {
         guard !stream.hasReceivedEnd else { return }
         stream.stopsInputAfterEnd = true
-        enqueue(stream)
+        enqueueForSending(stream)
     }
 
-    private func enqueue(_ stream: HTTP2Stream) {
+    private func enqueueForSending(_ stream: HTTP2Stream) {
         if !stream.isQueued { sending.append(stream) }
         stream.isQueued = true
     }
 
     /// Sends queued requests and data, as far as the stream limit and backpressure allow.
-    func sendQueued() {
+    func sendQueuedRequestsAndData() {
         while streams.count < streamsMaximum ?? 0, !pipe.isCongested, let stream = unstarted.popFirst() {
             guard let head = stream.head.take() else { continue }
             lastStream = codec.allocateStreamID()
@@ -273,7 +273,7 @@ final class HTTP2Connection {
             codec.send(.headers(.init(headers: head.headers, endStream: head.isEnd)), on: stream.id)
         }
         guard !sending.isEmpty || !codec.events.isEmpty else { return }
-        for stream in sending where !pipe.isCongested { sendPending(of: stream) }
+        for stream in sending where !pipe.isCongested { sendPendingData(of: stream) }
         codec.flush()
         handleCodecEvents()
         for stream in sending {
@@ -287,9 +287,9 @@ final class HTTP2Connection {
 
     /// Passes a stream's pending data to SwiftNIO, one buffer at a time, so that many tiny frames can't use more memory than
     /// their payload.
-    private func sendPending(of stream: HTTP2Stream) {
+    private func sendPendingData(of stream: HTTP2Stream) {
         guard stream.isStarted, !stream.isClosed, stream.blockedByteCount == 0 else { return }
-        let ending: HTTP2Stream.StreamTerminator? = stream.ending.take()
+        let ending: HTTP2Stream.EndOfStream? = stream.ending.take()
         let isEnd: Bool = if case .plain? = ending { true } else { false }
         if stream.pending.readableBytes > 0 || isEnd {
             stream.blockedByteCount = stream.pending.readableBytes
@@ -329,7 +329,7 @@ final class HTTP2Connection {
     func reset(_ stream: HTTP2Stream, _ code: HTTP2ErrorCode, afterData: Bool = false) {
         guard !stream.isClosed else { return }
         if afterData {
-            sendPending(of: stream)
+            sendPendingData(of: stream)
             codec.flush()
         }
         if stream.isStarted {
@@ -361,7 +361,7 @@ final class HTTP2Connection {
 
     /// Forwards a server's ENHANCE_YOUR_CALM to the client. A gRPC client lengthens its keepalive interval when it reads
     /// `too_many_pings`.
-    func sendEnhanceYourCalm(_ reason: ByteBuffer) {
+    func sendEnhanceYourCalmGoAway(_ reason: ByteBuffer) {
         guard !isClosing else { return }
         goAway = (lastStream, .enhanceYourCalm)
         codec.sendGoAway(lastStream: lastStream, .enhanceYourCalm, reason: reason)
@@ -379,7 +379,7 @@ final class HTTP2Connection {
     func abort() {
         handleConnectionLoss()
         events.removeAll()
-        pipe.reset()
+        pipe.flushAndReset()
         codec.close()
     }
 

@@ -12,7 +12,7 @@ final class HTTP2Exchange {
         let headers: HPACKHeaders
         let isBodiless: Bool
         var body = ByteBuffer()
-        var ending: HTTP2Stream.StreamTerminator?
+        var ending: HTTP2Stream.EndOfStream?
     }
 
     /// The stream from the client. The matching stream to the server is on `upstream`.
@@ -75,7 +75,7 @@ extension HPACKHeaders {
     func forwardedHeaders(callerIdentity caller: String?) -> HPACKHeaders {
         var (fields, caller): (HPACKHeaders, String?) = (HPACKHeaders(), caller)
         fields.reserveCapacity(count + 1)
-        for (var name, value, indexing) in self where name.withUTF8(HTTPHeaderRole.init) != .removed {
+        for (var name, value, indexing) in self where name.withUTF8(HTTPHeaderKind.init) != .removed {
             if name.utf8.first != UInt8(ascii: ":"), let caller = caller.take() {
                 fields.add(name: "mesh-caller", value: caller)
             }

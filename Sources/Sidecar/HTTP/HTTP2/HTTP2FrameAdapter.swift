@@ -71,12 +71,13 @@ struct HTTP2FrameAdapter {
                 else { continue }
                 header.clear()
                 if !isServer {
-                    redirectHeadersOfEndedStream(
-                        HTTP2FrameType(rawValue: UInt8(truncatingIfNeeded: word)), flags: flags,
+                    redirectHeadersIfStreamEnded(
+                        frameType: HTTP2FrameType(rawValue: UInt8(truncatingIfNeeded: word)), flags: flags,
                         stream: stream,
-                        to: ignoredStream)
+                        ignoredStream: ignoredStream)
                 }
-                startFrame(word, flags: flags, stream: substitute ?? stream, in: &output)
+                handleFrameHeader(
+                    lengthAndType: word, flags: flags, stream: substitute ?? stream, output: &output)
                 guard hasSettings else { return nil }
             }
             if remaining == 0, let suffix = suffix.take() { output.writeImmutableBuffer(suffix) }
@@ -84,8 +85,8 @@ struct HTTP2FrameAdapter {
         return output
     }
 
-    private mutating func redirectHeadersOfEndedStream(
-        _ kind: HTTP2FrameType?, flags: UInt8, stream: UInt32, to ignoredStream: () -> UInt32?
+    private mutating func redirectHeadersIfStreamEnded(
+        frameType kind: HTTP2FrameType?, flags: UInt8, stream: UInt32, ignoredStream: () -> UInt32?
     ) {
         guard kind != .continuation else { return }
         substitute =
@@ -97,8 +98,8 @@ struct HTTP2FrameAdapter {
     }
 
     /// Handles a frame header, and writes it to `output` unless the frame is dropped. `word` holds the frame's length and type.
-    private mutating func startFrame(
-        _ word: UInt32, flags: UInt8, stream: UInt32, in output: inout ByteBuffer
+    private mutating func handleFrameHeader(
+        lengthAndType word: UInt32, flags: UInt8, stream: UInt32, output: inout ByteBuffer
     ) {
         var flags: UInt8 = flags
         (remaining, isDropping) = (Int(word >> 8), false)
@@ -129,7 +130,7 @@ struct HTTP2FrameAdapter {
 
     /// Writes a frame from SwiftNIO, splitting it into CONTINUATION frames if it is oversized. Only a HEADERS frame can be
     /// oversized, because data is sent in small frames.
-    static func write(_ buffer: ByteBuffer, to output: inout ByteBuffer) {
+    static func writeFrameSplittingIfOversized(_ buffer: ByteBuffer, to output: inout ByteBuffer) {
         var rest: ByteBuffer = buffer
         guard rest.readableBytes > headerBytes + payloadBytesMaximum,
             case (_, var flags, let stream)? = rest.readMultipleIntegers(as: (UInt32, UInt8, UInt32).self)

@@ -15,8 +15,9 @@ struct HTTP2PingForwarder {
     private static let freshness: MonotonicTime.Duration = .milliseconds(500)
     private static let waitingMaximum: Int = 64
 
-    mutating func receive(
-        _ data: HTTP2PingData, from caller: HTTP2Connection, _ pool: UpstreamPool, at now: MonotonicTime
+    mutating func handleCallerPing(
+        _ data: HTTP2PingData, from caller: HTTP2Connection, upstreams pool: UpstreamPool,
+        at now: MonotonicTime
     ) {
         if let heardAt, now - heardAt < Self.freshness { return caller.answerPing(data) }
         guard waiting.count < Self.waitingMaximum else { return }
@@ -28,7 +29,7 @@ struct HTTP2PingForwarder {
     }
 
     /// Acknowledges the waiting pings once every probed instance has responded or disconnected.
-    mutating func acknowledgePending(to caller: HTTP2Connection, _ pool: UpstreamPool) {
+    mutating func acknowledgePingsIfProbesFinished(to caller: HTTP2Connection, upstreams pool: UpstreamPool) {
         guard !waiting.isEmpty, !pool.upstreams.contains(where: { $0.endpoint?.isProbing == true }) else {
             return
         }

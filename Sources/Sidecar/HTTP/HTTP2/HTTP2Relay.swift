@@ -10,11 +10,11 @@ import NIOHTTP2
 import Primitives
 import SidecarProtocol
 
-final class HTTP2Relay: HTTPRelay {
+final class HTTP2Relay: HTTPMessageRelay {
     private let pool: UpstreamPool
     private let caller: HTTP2Connection
     /// The request rules to enforce in the server's sidecar, or nil in the client's sidecar.
-    private var inspection: HTTPInspectionContext?
+    private var inspection: InboundHTTPContext?
     /// The streams to reset with REFUSED_STREAM at the end of the current `run`.
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
@@ -40,7 +40,7 @@ final class HTTP2Relay: HTTPRelay {
     private static let movesMaximum: Int = 3
     private static let settingsWait: MonotonicTime.Duration = .milliseconds(500)
 
-    init(_ pool: UpstreamPool, inspection: HTTPInspectionContext?) {
+    init(_ pool: UpstreamPool, inspection: InboundHTTPContext?) {
         self.pool = pool
         self.inspection = inspection
         caller = HTTP2Connection(.server, pipe: pool.caller)
@@ -69,15 +69,15 @@ final class HTTP2Relay: HTTPRelay {
                 if pool.shouldFailOver(upstream) { retryRequests(on: upstream) }
             }
             while let event = caller.nextEvent() { handleRequest(event) }
-            failOverFromSilentInstance()
-            for upstream in pool.upstreams { upstream.endpoint?.sendQueued() }
+            failOverIfSettingsOverdue()
+            for upstream in pool.upstreams { upstream.endpoint?.sendQueuedRequestsAndData() }
             for upstream in pool.upstreams { expireRequests(on: upstream) }
-            caller.sendQueued()
-            announceStreamLimit()
+            caller.sendQueuedRequestsAndData()
+            announceMaxConcurrentStreams()
             for upstream in pool.upstreams { upstream.endpoint?.flush() }
-            pool.closeUnused()
+            pool.closeUnusedUpstreams()
             guard caller.announcedMaximum != nil || ensureUpstream() else { return abortClientConnection() }
-            pings.acknowledgePending(to: caller, pool)
+            pings.acknowledgePingsIfProbesFinished(to: caller, upstreams: pool)
             if !acceptsRequests { caller.refuseNewStreams(including: declined) }
             while let stream = declined.popLast() { caller.reset(stream, .refusedStream) }
             caller.flush()
@@ -89,7 +89,7 @@ final class HTTP2Relay: HTTPRelay {
 
     // MARK: Waiting for the program's settings
 
-    private func announceStreamLimit() {
+    private func announceMaxConcurrentStreams() {
         let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
             upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
         }
@@ -97,13 +97,13 @@ final class HTTP2Relay: HTTPRelay {
         // error response.
         let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
-            caller.announce(maxConcurrentStreams: limit)
+            caller.sendSettings(maxConcurrentStreams: limit)
         }
     }
 
     /// Switches to another instance if the current one hasn't sent its settings in time. The balancer can't detect such a hang,
     /// because no request is sent before the settings. The last attempt has no timeout, because all instances may just be slow.
-    private func failOverFromSilentInstance() {
+    private func failOverIfSettingsOverdue() {
         guard caller.announcedMaximum == nil, restartCount < Self.movesMaximum - 1, let silent = pool.current,
             silent.endpoint?.streamsMaximum == nil, pool.hasAlternative(to: silent)
         else {
@@ -112,7 +112,7 @@ final class HTTP2Relay: HTTPRelay {
         }
         if let due = settingsDueAt, now >= due {
             (restartCount, settingsDueAt) = (restartCount + 1, nil)
-            _ = http2Connection(for: pool.openNewUpstream(insteadOf: silent))
+            _ = http2Connection(for: pool.openBalancedUpstream(replacingFailed: silent))
             retryRequests(on: silent)
             pool.remove(silent)
         }
@@ -126,7 +126,7 @@ final class HTTP2Relay: HTTPRelay {
         guard pool.upstreams.isEmpty else { return true }
         guard pool.route != nil, !pool.isExpired, restartCount < Self.movesMaximum else { return false }
         restartCount += 1
-        http2Connection(for: pool.openNewUpstream()).flush()
+        http2Connection(for: pool.openBalancedUpstream()).flush()
         return true
     }
 
@@ -146,9 +146,10 @@ final class HTTP2Relay: HTTPRelay {
                 ? "the program's limit of \(upstream.endpoint?.streamsMaximum ?? 0) streams stayed reached for "
                     + "\(Limits.http2LimitWait.milliseconds / 1_000) s"
                 : "the program didn't take the request within \(Limits.http2ProgramWait.milliseconds / 1_000) s"
-            pool.reportQueueTimeout(of: RequestEvent.formatRequestLine(call.method, call.target), reason)
+            pool.reportQueueTimeout(
+                of: RequestEvent.requestLineForFlowRecord(method: call.method, target: call.target), reason)
             if caller.announcedMaximum == nil {
-                caller.announce(maxConcurrentStreams: Limits.http2StreamsMaximum)
+                caller.sendSettings(maxConcurrentStreams: Limits.http2StreamsMaximum)
             }
             fail(call, .expired(reason))
         }
@@ -165,21 +166,24 @@ final class HTTP2Relay: HTTPRelay {
     private func handleRequest(_ event: HTTP2Connection.Event) {
         switch event {
         case .complaint: break
-        case .ping(let data): pings.receive(data, from: caller, pool, at: now)
+        case .ping(let data): pings.handleCallerPing(data, from: caller, upstreams: pool, at: now)
         case .invalid:
             inspection?.report(
                 RequestEvent(.failure("invalid request: it breaks the rules of HTTP/2"), of: "", []))
             inspection?.report(.counted(rule: RequestDecision.noRule, .invalid, latency: nil))
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return startRequest(stream, fields, isEnd: isEnd) }
-            guard inspection != nil else { return forward(ByteBuffer(), ending: .trailers(fields), of: call) }
+            guard inspection != nil else {
+                return forwardRequestBody(ByteBuffer(), ending: .trailers(fields), of: call)
+            }
             guard fields.count <= Limits.requestFieldsMaximum else { return fail(call, .oversized) }
             guard !fields.hasReplacedBytes else {
                 return fail(call, .malformed(HPACKHeaders.replacedBytesProblem))
             }
-            forward(ByteBuffer(), ending: .trailers(fields.forwardedHeaders(callerIdentity: nil)), of: call)
+            forwardRequestBody(
+                ByteBuffer(), ending: .trailers(fields.forwardedHeaders(callerIdentity: nil)), of: call)
         case .data(let stream, let bytes, let isEnd):
-            if let call = stream.call { forward(bytes, ending: isEnd ? .plain : nil, of: call) }
+            if let call = stream.call { forwardRequestBody(bytes, ending: isEnd ? .plain : nil, of: call) }
         case .closed(let stream, let closure):
             guard let call = stream.call.take() else { return }
             recordOutcome(call, call.response?.outcome ?? .aborted)
@@ -195,7 +199,7 @@ final class HTTP2Relay: HTTPRelay {
         guard let inspection else {
             let request = HTTP2Exchange.RetryBuffer(headers: fields, isBodiless: isEnd)
             call.replay = request
-            return send(request, of: call)
+            return sendRequestUpstream(request, of: call)
         }
         if let problem = call.rejectionReason
             ?? (fields.hasReplacedBytes ? HPACKHeaders.replacedBytesProblem : nil)
@@ -210,7 +214,7 @@ final class HTTP2Relay: HTTPRelay {
             if let objection {
                 inspection.report(RequestEvent(objection, of: call.method, call.target, isEnforced: false))
             }
-            send(
+            sendRequestUpstream(
                 HTTP2Exchange.RetryBuffer(
                     headers: fields.forwardedHeaders(callerIdentity: inspection.grant.caller),
                     isBodiless: isEnd),
@@ -218,12 +222,12 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private func send(
+    private func sendRequestUpstream(
         _ request: HTTP2Exchange.RetryBuffer, of call: HTTP2Exchange,
         insteadOf failed: UpstreamConnection? = nil
     ) {
         guard let (upstream, ticket) = pool.chooseUpstream(insteadOf: failed) else {
-            return wrongVersionUntil == nil ? refuseForRetry(call) : fail(call, Self.wrongVersion)
+            return wrongVersionUntil == nil ? refuseSoClientRetries(call) : fail(call, Self.wrongVersion)
         }
         let endpoint: HTTP2Connection = http2Connection(for: upstream)
         let stream: HTTP2Stream = endpoint.openStream(request.headers, isEnd: request.isBodiless, at: now)
@@ -232,7 +236,9 @@ final class HTTP2Relay: HTTPRelay {
         if failed != nil { endpoint.send(request.body, ending: request.ending, on: stream) }
     }
 
-    private func forward(_ bytes: ByteBuffer, ending: HTTP2Stream.StreamTerminator?, of call: HTTP2Exchange) {
+    private func forwardRequestBody(
+        _ bytes: ByteBuffer, ending: HTTP2Stream.EndOfStream?, of call: HTTP2Exchange
+    ) {
         guard let stream = call.stream.counterpart else { return }
         call.upstream?.endpoint?.send(bytes, ending: ending, on: stream)
         if (call.replay?.body.readableBytes ?? 0) + bytes.readableBytes > Limits.replayBytesMaximum {
@@ -244,7 +250,7 @@ final class HTTP2Relay: HTTPRelay {
 
     /// Separates a call from its upstream stream, whose further events are then ignored.
     private func detachFromUpstream(_ call: HTTP2Exchange, resetting: Bool = true) {
-        pool.reportRequestResult(&call.ticket, .cancelled)
+        pool.reportOutcomeToBalancer(of: &call.ticket, outcome: .cancelled)
         guard let stream = call.stream.counterpart.take(), let upstream = call.upstream.take() else { return }
         (stream.call, stream.counterpart) = (nil, nil)
         if resetting { upstream.endpoint?.reset(stream, .cancel) }
@@ -255,7 +261,7 @@ final class HTTP2Relay: HTTPRelay {
     private func handleResponse(_ event: HTTP2Connection.Event) {
         switch event {
         case .invalid, .ping: break
-        case .complaint(let reason): caller.sendEnhanceYourCalm(reason)
+        case .complaint(let reason): caller.sendEnhanceYourCalmGoAway(reason)
         case .headers(let stream, let fields, let isEnd):
             guard let call = stream.call else { return }
             (call.replay, pings.heardAt) = (nil, now)
@@ -288,7 +294,8 @@ final class HTTP2Relay: HTTPRelay {
     private func recordResponseProgress(to call: HTTP2Exchange, isEnd: Bool) {
         guard let outcome = call.response?.outcome else { return }
         call.isResponseComplete = isEnd
-        pool.reportRequestResult(&call.ticket, outcome == .serverError ? .failed : .succeeded)
+        pool.reportOutcomeToBalancer(
+            of: &call.ticket, outcome: outcome == .serverError ? .failed : .succeeded)
         if isEnd || !call.isGRPC { recordOutcome(call, outcome) }
     }
 
@@ -298,8 +305,9 @@ final class HTTP2Relay: HTTPRelay {
         guard let upstream = call.upstream else { return }
         // Don't count a request as failed if the server left it unprocessed or cancelled it, because the server may just be
         // recycling its connection.
-        pool.reportRequestResult(
-            &call.ticket, closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
+        pool.reportOutcomeToBalancer(
+            of: &call.ticket,
+            outcome: closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
         detachFromUpstream(call)
         if call.isResponseComplete { return caller.stopClientUpload(of: call.stream) }
         // If the server's sidecar loses the connection to its program, that sidecar resets the stream with INTERNAL_ERROR.
@@ -311,16 +319,16 @@ final class HTTP2Relay: HTTPRelay {
             call.moveCount += 1
             if wasSent {
                 call.replay = nil
-                pool.countRetry()
+                pool.incrementRetryCounter()
             }
-            return send(request, of: call, insteadOf: upstream)
+            return sendRequestUpstream(request, of: call, insteadOf: upstream)
         }
         switch closure {
-        case .unprocessed where call.response == nil: refuseForRetry(call)
+        case .unprocessed where call.response == nil: refuseSoClientRetries(call)
         case .reset(let code): caller.reset(call.stream, code, afterData: true)
         case .notHTTP2:
             if caller.announcedMaximum == nil {
-                caller.announce(maxConcurrentStreams: Limits.http2StreamsMaximum)
+                caller.sendSettings(maxConcurrentStreams: Limits.http2StreamsMaximum)
             }
             fail(call, Self.wrongVersion)
         case .unprocessed, .connectionLost, .finished:
@@ -344,7 +352,7 @@ final class HTTP2Relay: HTTPRelay {
 
     // MARK: Refusals
 
-    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
+    func applyRequestPermissions(_ grant: HTTPRequestPermissions) {
         inspection?.grant = grant
         guard let inspection else { return }
         for call in caller.streams.values.compactMap(\.call)
@@ -355,15 +363,16 @@ final class HTTP2Relay: HTTPRelay {
         }
     }
 
-    private func refuse(_ call: HTTP2Exchange, _ refusal: RequestRefusal, _ inspection: HTTPInspectionContext)
-    {
+    private func refuse(
+        _ call: HTTP2Exchange, _ refusal: RequestRefusalReason, _ inspection: InboundHTTPContext
+    ) {
         inspection.report(RequestEvent(refusal, of: call.method, call.target))
         if call.rule != nil { call.rule = RequestDecision.noRule }
         fail(call, .refused(refusal, caller: inspection.grant.caller))
     }
 
     /// Refuses a request that no program has seen, so that the client retries it. The request isn't counted in metrics.
-    private func refuseForRetry(_ call: HTTP2Exchange) {
+    private func refuseSoClientRetries(_ call: HTTP2Exchange) {
         call.rule = nil
         declined.append(call.stream)
     }

@@ -3,12 +3,12 @@ import Primitives
 import SidecarProtocol
 
 /// Moves the messages of one HTTP version between a client's pipe and its upstreams.
-protocol HTTPRelay: AnyObject {
+protocol HTTPMessageRelay: AnyObject {
     /// Does all work that is currently possible. Returns false once the connection is finished, after which the remaining pipes
     /// are closed.
     func run(at now: MonotonicTime) -> Bool
     /// Applies new authorization rules, including to requests in progress. `run` is called afterwards.
-    func applyRequestGrant(_ grant: HTTPRequestPermissions)
+    func applyRequestPermissions(_ grant: HTTPRequestPermissions)
     var deadline: MonotonicTime? { get }
     /// The number of the program's bytes that are in the relay's own buffers. Bytes in the pipes aren't counted.
     var heldByteCount: Int { get }
@@ -18,16 +18,16 @@ protocol HTTPRelay: AnyObject {
 final class HTTPConnection {
     let pool: UpstreamPool
     /// The request rules to enforce, or nil for a load-balanced outbound connection.
-    private(set) var inspection: HTTPInspectionContext?
+    private(set) var inspection: InboundHTTPContext?
     private(set) var isOver: Bool = false
     var isScheduled: Bool = false
-    private var relay: (any HTTPRelay)?
+    private var relay: (any HTTPMessageRelay)?
     /// The time after which input that could still be either HTTP version is treated as HTTP/1.
     private var selectionDeadline: MonotonicTime?
 
     private static let http2Prefix: [UInt8] = Array("PRI ".utf8)
 
-    init(_ pool: UpstreamPool, inspection: HTTPInspectionContext?) {
+    init(_ pool: UpstreamPool, inspection: InboundHTTPContext?) {
         self.pool = pool
         self.inspection = inspection
         pool.caller.connection = self
@@ -45,24 +45,26 @@ final class HTTPConnection {
         return piped + (relay?.heldByteCount ?? 0)
     }
 
-    func applyRequestGrant(_ grant: HTTPRequestPermissions) {
+    func applyRequestPermissions(_ grant: HTTPRequestPermissions) {
         inspection?.grant = grant
-        relay?.applyRequestGrant(grant)
+        relay?.applyRequestPermissions(grant)
     }
 
-    func run(at now: MonotonicTime) {
+    func processPendingWork(at now: MonotonicTime) {
         guard !isOver else { return }
         if relay == nil {
             pool.openFirstUpstream()
             relay = selectRelay(at: now)
             if relay != nil { selectionDeadline = nil }
         }
-        guard !(relay?.run(at: now) ?? (inspection != nil || pool.shouldKeepIdleClient())) else { return }
+        guard !(relay?.run(at: now) ?? (inspection != nil || pool.pruneAndCheckIfClientStaysOpen())) else {
+            return
+        }
         (isOver, relay) = (true, nil)
         pool.close()
     }
 
-    private func selectRelay(at now: MonotonicTime) -> (any HTTPRelay)? {
+    private func selectRelay(at now: MonotonicTime) -> (any HTTPMessageRelay)? {
         let start: ByteBufferView = pool.caller.input.readableBytesView
         if start.starts(with: Self.http2Prefix) { return HTTP2Relay(pool, inspection: inspection) }
         let program: HTTPProcessStream? = inspection == nil ? nil : pool.upstreams.first?.pipe

@@ -7,7 +7,7 @@ import SidecarProtocol
 /// The HTTP process's end of one stream, which behaves like a non-blocking socket.
 final class HTTPProcessStream {
     let id: UInt32
-    /// The connection to schedule when a frame arrives, or nil after `close`.
+    /// The connection to schedule when a frame arrives, or nil after `halfCloseAndDiscardInput`.
     var connection: HTTPConnection?
     /// For an upstream stream, the callee instance. This is the preferred instance until `isOpened` is set, and afterwards the
     /// instance actually reached.
@@ -28,7 +28,7 @@ final class HTTPProcessStream {
     private var hasSentEnd: Bool = false
     private var closedAt: MonotonicTime?
 
-    /// How long input is discarded after `close` before the stream is reset. An immediate reset could destroy the last response.
+    /// How long input is discarded after `halfCloseAndDiscardInput` before the stream is reset. An immediate reset could destroy the last response.
     private static let lingerTimeout: MonotonicTime.Duration = .seconds(10)
 
     init(_ id: UInt32, worker: HTTPWorker) {
@@ -66,7 +66,7 @@ final class HTTPProcessStream {
 
     private func consume(_ count: Int) {
         input.moveReaderIndex(forwardBy: count)
-        input.compact()
+        input.discardReadBytesAndShrink()
         consumed += count
         guard consumed >= Limits.httpWindowBytes / 4, !isGone else { return }
         worker.channel.send(.credit(id, consumed))
@@ -80,7 +80,7 @@ final class HTTPProcessStream {
         guard !bytes.isEmpty, !isFinished else { return }
         guard !isGone else {
             // As in TCP, writing to a peer that has closed its socket causes a reset.
-            if !isReset { worker.schedule(connection) }
+            if !isReset { worker.scheduleConnectionToRun(connection) }
             isReset = true
             return
         }
@@ -92,7 +92,7 @@ final class HTTPProcessStream {
         guard buffer.readableBytes > 0 else { return }
         buffer.withUnsafeReadableBytes(write)
         buffer.moveReaderIndex(to: buffer.writerIndex)
-        buffer.compact()
+        buffer.discardReadBytesAndShrink()
     }
 
     private func send(_ bytes: UnsafeRawBufferPointer) -> Int {
@@ -105,7 +105,7 @@ final class HTTPProcessStream {
     private func flush() {
         guard !isGone else { return }
         output.readWithUnsafeReadableBytes(send)
-        output.compact()
+        output.discardReadBytesAndShrink()
         guard isFinished, !hasSentEnd, !isCongested else { return }
         hasSentEnd = true
         worker.channel.send(.end(id))
@@ -115,32 +115,32 @@ final class HTTPProcessStream {
     // MARK: Closing
 
     /// Half-closes the stream after the buffered output has been sent.
-    func finish() {
+    func halfCloseAfterFlush() {
         isFinished = true
         flush()
     }
 
-    /// Half-closes the stream like `finish`, and also discards all input.
-    func close() {
+    /// Half-closes the stream like `halfCloseAfterFlush`, and also discards all input.
+    func halfCloseAndDiscardInput() {
         connection = nil
         closedAt = closedAt ?? worker.now
         consume(input.readableBytes)
-        finish()
+        halfCloseAfterFlush()
     }
 
     /// Sends the buffered output, then resets the stream.
-    func reset() {
+    func flushAndReset() {
         while isCongested {
             window = Limits.httpWindowBytes
             flush()
         }
-        end(.workloadReset)
+        sendResetAndRemove(reason: .workloadReset)
     }
 
     /// Resets the stream immediately, dropping all data in transit.
-    func abort() { end(.protocolError) }
+    func resetImmediately() { sendResetAndRemove(reason: .protocolError) }
 
-    private func end(_ reason: CloseReason) {
+    private func sendResetAndRemove(reason: CloseReason) {
         if !isGone { worker.channel.send(.reset(id, reason)) }
         (connection, input, isFinished) = (nil, ByteBuffer(), true)
         removeFromWorker()
@@ -155,13 +155,13 @@ final class HTTPProcessStream {
     // MARK: Receiving from the sidecar
 
     func receive(_ frame: HTTPProcessFrame) {
-        worker.schedule(connection)
+        worker.scheduleConnectionToRun(connection)
         switch frame {
         case .message: break
         case .data(_, let bytes):
             input.writeBytes(bytes)
             guard let closedAt else { return }
-            if worker.now - closedAt > Self.lingerTimeout { reset() } else { consume(bytes.count) }
+            if worker.now - closedAt > Self.lingerTimeout { flushAndReset() } else { consume(bytes.count) }
         case .credit(_, let count):
             window += count
             flush()

@@ -5,7 +5,7 @@ import SidecarProtocol
 
 /// The state machine of the HTTP process: handles the sidecar's frames, runs the connections, and sends reports. It performs no I/O.
 final class HTTPWorker {
-    private struct MetricSeriesKey: Hashable {
+    private struct RequestCounterKey: Hashable {
         let grant: Int
         let rule: String
     }
@@ -16,7 +16,7 @@ final class HTTPWorker {
     var retries: UInt64 = 0
     private var grants: [Int: HTTPRequestPermissions] = [:]
     private var routes: [Int: SharedRequestBalancer] = [:]
-    private var pipes: [HTTPStreamKey: HTTPProcessStream] = [:]
+    private var pipes: [HTTPStreamNumberKey: HTTPProcessStream] = [:]
     private var lastStream: UInt32 = 0
     private var connections: [ObjectIdentifier: HTTPConnection] = [:]
     private var scheduled: [HTTPConnection] = []
@@ -25,7 +25,7 @@ final class HTTPWorker {
     /// The pending `sync` requests. Each value is whether the request asks for the backlog.
     private var syncs: [Bool] = []
     /// The request counts not yet reported to the sidecar.
-    private var counts: [MetricSeriesKey: RequestCounts] = [:]
+    private var counts: [RequestCounterKey: RequestCounts] = [:]
     /// The number of requests refused since `refusalsSince`, keyed by the connection's grant number. Used to limit the rate of
     /// refusal reports.
     private var refusals: [Int: Int] = [:]
@@ -39,7 +39,7 @@ final class HTTPWorker {
 
     var isEmpty: Bool { connections.isEmpty && pipes.isEmpty }
 
-    func send(_ report: HTTPProcessReport) { channel.send(.message(report.encoded)) }
+    func send(_ report: HTTPProcessToSidecarMessage) { channel.send(.message(report.encoded)) }
 
     // MARK: Receiving from the sidecar
 
@@ -47,7 +47,7 @@ final class HTTPWorker {
         switch frame {
         case .message(let bytes): try perform(HTTPProcessCommand(bytes))
         case .data(let id, _), .credit(let id, _), .end(let id), .reset(let id, _):
-            pipes[HTTPStreamKey(id)]?.receive(frame)
+            pipes[HTTPStreamNumberKey(id)]?.receive(frame)
         }
     }
 
@@ -56,15 +56,17 @@ final class HTTPWorker {
         case .grant(let number, let grant):
             guard grants.updateValue(grant, forKey: number) != nil else { return }
             for connection in connections.values where connection.inspection?.origin.grant == number {
-                connection.applyRequestGrant(grant)
-                schedule(connection)
+                connection.applyRequestPermissions(grant)
+                scheduleConnectionToRun(connection)
             }
         case .inspect(let origin, let caller, let program):
             guard let grant = grants[origin.grant] else { throw HTTPProcessFrame.MalformedFrameError() }
-            let pool = UpstreamPool(for: makePipe(caller), program: makePipe(program), worker: self)
+            let pool = UpstreamPool(
+                for: makeAndRegisterStream(id: caller), program: makeAndRegisterStream(id: program),
+                worker: self)
             add(
                 HTTPConnection(
-                    pool, inspection: HTTPInspectionContext(origin: origin, grant: grant, worker: self)))
+                    pool, inspection: InboundHTTPContext(origin: origin, grant: grant, worker: self)))
         case .route(let number, nil): routes[number] = nil
         case .route(let number, let route?):
             guard let known = routes[number] else {
@@ -73,15 +75,16 @@ final class HTTPWorker {
             }
             known.balancer.updateRoute(route)
             for connection in connections.values where connection.pool.route === known {
-                schedule(connection)
+                scheduleConnectionToRun(connection)
             }
         case .balance(let stream, let number):
             guard let route = routes[number] else { throw HTTPProcessFrame.MalformedFrameError() }
             add(
                 HTTPConnection(
-                    UpstreamPool(for: makePipe(stream), route: route, worker: self), inspection: nil))
+                    UpstreamPool(for: makeAndRegisterStream(id: stream), route: route, worker: self),
+                    inspection: nil))
         case .opened(let stream, let link):
-            guard let pipe = pipes[HTTPStreamKey(stream)] else { return }
+            guard let pipe = pipes[HTTPStreamNumberKey(stream)] else { return }
             (pipe.link, pipe.isOpened) = (link, true)
         case .sync(let measuresBacklog): syncs.append(measuresBacklog)
         }
@@ -89,12 +92,12 @@ final class HTTPWorker {
 
     private func add(_ connection: HTTPConnection) {
         connections[ObjectIdentifier(connection)] = connection
-        schedule(connection)
+        scheduleConnectionToRun(connection)
     }
 
     // MARK: Running connections
 
-    func schedule(_ connection: HTTPConnection?) {
+    func scheduleConnectionToRun(_ connection: HTTPConnection?) {
         guard let connection, !connection.isScheduled else { return }
         connection.isScheduled = true
         scheduled.append(connection)
@@ -108,7 +111,7 @@ final class HTTPWorker {
             let connection: HTTPConnection = scheduled[index]
             index += 1
             connection.isScheduled = false
-            connection.run(at: now)
+            connection.processPendingWork(at: now)
             if connection.isOver {
                 connections[ObjectIdentifier(connection)] = nil
             } else if connection.deadline != nil {
@@ -123,9 +126,9 @@ final class HTTPWorker {
     }
 
     /// Handles expired deadlines and reports counters. Returns whether another tick is needed even if no frame arrives.
-    func tick(at now: MonotonicTime) -> Bool {
+    func handleDeadlinesAndReportCounters(at now: MonotonicTime) -> Bool {
         for connection in timed.values where connection.deadline.map({ $0 <= now }) == true {
-            schedule(connection)
+            scheduleConnectionToRun(connection)
         }
         runScheduledConnections(at: now)
         timed = timed.filter { !$0.value.isOver && $0.value.deadline != nil }
@@ -141,28 +144,30 @@ final class HTTPWorker {
 
     // MARK: Pipes
 
-    private func makePipe(_ id: UInt32) -> HTTPProcessStream {
+    private func makeAndRegisterStream(id: UInt32) -> HTTPProcessStream {
         let pipe = HTTPProcessStream(id, worker: self)
-        pipes[HTTPStreamKey(id)] = pipe
+        pipes[HTTPStreamNumberKey(id)] = pipe
         return pipe
     }
 
-    func openUpstream(for caller: HTTPProcessStream, preferred: LinkID?) -> HTTPProcessStream {
-        repeat { lastStream &+= 2 } while pipes[HTTPStreamKey(lastStream)] != nil
-        let pipe: HTTPProcessStream = makePipe(lastStream)
+    func openUpstreamStream(for caller: HTTPProcessStream, preferredLink preferred: LinkID?)
+        -> HTTPProcessStream
+    {
+        repeat { lastStream &+= 2 } while pipes[HTTPStreamNumberKey(lastStream)] != nil
+        let pipe: HTTPProcessStream = makeAndRegisterStream(id: lastStream)
         (pipe.connection, pipe.link) = (caller.connection, preferred)
         send(.open(pipe.id, connection: caller.id, preferred: preferred))
         return pipe
     }
 
-    func remove(_ pipe: HTTPProcessStream) { pipes[HTTPStreamKey(pipe.id)] = nil }
+    func remove(_ pipe: HTTPProcessStream) { pipes[HTTPStreamNumberKey(pipe.id)] = nil }
 
     // MARK: Reports
 
     func handle(_ event: RequestEvent, from origin: HTTPConnectionOrigin) {
         switch event {
         case .counted(let rule, let outcome, let latency):
-            counts[MetricSeriesKey(grant: origin.grant, rule: rule), default: RequestCounts()].add(
+            counts[RequestCounterKey(grant: origin.grant, rule: rule), default: RequestCounts()].add(
                 outcome, latency: latency)
         case .refused(let request, let refusal, let isEnforced):
             if refusals.isEmpty || now - refusalsSince >= Limits.requestRecordsPeriod {
@@ -177,7 +182,9 @@ final class HTTPWorker {
     private func reportCounters() {
         for (series, counts) in counts { send(.counted(grant: series.grant, rule: series.rule, counts)) }
         for (number, route) in routes {
-            for summary in route.balancer.takeSummaries(at: now) { send(.summary(summary, route: number)) }
+            for summary in route.balancer.takePerInstanceRequestSummaries(at: now) {
+                send(.summary(summary, route: number))
+            }
         }
         if retries > 0 { send(.retried(retries)) }
         (counts, retries) = ([:], 0)

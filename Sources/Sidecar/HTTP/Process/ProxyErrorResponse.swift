@@ -4,7 +4,7 @@ import SidecarProtocol
 
 /// A response that mesh sends in place of the program.
 enum ProxyErrorResponse {
-    case refused(RequestRefusal, caller: String)
+    case refused(RequestRefusalReason, caller: String)
     /// The request is malformed. The reason is a fixed message, which is sent to the client and recorded.
     case malformed(String)
     case timeout
@@ -55,7 +55,7 @@ enum ProxyErrorResponse {
 
     /// The failure to record for this response. Nil for a refusal by the rules, which is recorded separately, or if the program
     /// has disconnected.
-    var failure: RequestRefusal? {
+    var failure: RequestRefusalReason? {
         switch self {
         case .refused, .unavailable: nil
         case .malformed, .timeout, .oversized, .badResponse, .expired: .failure(content.text)

@@ -50,7 +50,7 @@ final class UpstreamPool {
     let caller: HTTPProcessStream
     /// The load balancer for the callee's port, or nil in the server's sidecar.
     let route: SharedRequestBalancer?
-    private(set) var upstreams: [UpstreamConnection] = [] { didSet { updateSpareCount() } }
+    private(set) var upstreams: [UpstreamConnection] = [] { didSet { updateSpareUpstreamCount() } }
     /// Whether the client's connection uses HTTP/2, in which case the pool keeps an upstream to each instance.
     var isMultiplexed: Bool = false
     /// When to close the client's connection because it has no upstream left; nil while it has one.
@@ -82,43 +82,43 @@ final class UpstreamPool {
         route?.connectionCount += 1
     }
 
-    private func updateSpareCount() {
+    private func updateSpareUpstreamCount() {
         let count: Int = isMultiplexed ? 0 : max(0, upstreams.count - 1)
         route?.spareCount += count - spareCount
         spareCount = count
     }
 
-    private func updateBalancerCount(for upstream: UpstreamConnection, on link: LinkID?) {
+    private func attributeToInstance(_ upstream: UpstreamConnection, on link: LinkID?) {
         guard upstream.countedLink != link else { return }
-        route?.balancer.moveConnection(from: upstream.countedLink, to: link)
+        route?.balancer.transferConnectionCount(from: upstream.countedLink, to: link)
         upstream.countedLink = link
     }
 
     /// Opens an upstream before the first request, so that the program's refusals and timeouts apply as they would without balancing.
-    func openFirstUpstream() { if latest == nil { _ = openNewUpstream() } }
+    func openFirstUpstream() { if latest == nil { _ = openBalancedUpstream() } }
 
     func hasAlternative(to upstream: UpstreamConnection) -> Bool {
-        upstream.pipe.isOpened && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) == true
+        upstream.pipe.isOpened && route?.balancer.hasAvailableInstance(besides: upstream.pipe.link) == true
     }
 
     /// Opens a new upstream to an instance chosen by the balancer.
     ///
     /// - Parameter failed: an upstream whose instance never responded, which counts as a failed request.
-    func openNewUpstream(insteadOf failed: UpstreamConnection? = nil) -> UpstreamConnection {
+    func openBalancedUpstream(replacingFailed failed: UpstreamConnection? = nil) -> UpstreamConnection {
         var ticket: RequestBalancer.PendingRequest? = route?.balancer.startRequest(
             on: failed?.pipe.link, at: worker.now)
-        reportRequestResult(&ticket, .failed)
+        reportOutcomeToBalancer(of: &ticket, outcome: .failed)
         let link: LinkID? = route?.balancer.chooseInstance(
             for: .newConnection, avoiding: failed?.pipe.link, at: worker.now)
-        let upstream: UpstreamConnection = open(preferring: link)
+        let upstream: UpstreamConnection = addUpstream(preferringSession: link)
         latest = upstream
         return upstream
     }
 
-    private func open(preferring link: LinkID?) -> UpstreamConnection {
-        let upstream = UpstreamConnection(worker.openUpstream(for: caller, preferred: link))
+    private func addUpstream(preferringSession link: LinkID?) -> UpstreamConnection {
+        let upstream = UpstreamConnection(worker.openUpstreamStream(for: caller, preferredLink: link))
         upstreams.append(upstream)
-        updateBalancerCount(for: upstream, on: link)
+        attributeToInstance(upstream, on: link)
         deadline = nil
         return upstream
     }
@@ -133,13 +133,13 @@ final class UpstreamPool {
         let now: MonotonicTime = worker.now
         var (link, found): (LinkID?, UpstreamConnection?)
         if let latest, latest.requestCount == 0, isUsable(latest),
-            route.balancer.instanceState(of: latest.pipe.link) == .open
+            route.balancer.instanceAvailability(onSession: latest.pipe.link) == .open
         {
             found = latest
         } else {
-            if spareCount > 0 { closeUnused() }
+            if spareCount > 0 { closeUnusedUpstreams() }
             let mayAdd: Bool = isMultiplexed || route.spareCount < route.sparesMaximum
-            let need: RequestBalancer.SelectionContext =
+            let need: RequestBalancer.RequestConnectionContext =
                 mayAdd
                 ? .request
                 : .requestNear(
@@ -151,8 +151,8 @@ final class UpstreamPool {
                 remove(oldest)
             }
         }
-        let upstream: UpstreamConnection = found ?? open(preferring: link)
-        updateBalancerCount(for: upstream, on: upstream.pipe.link)
+        let upstream: UpstreamConnection = found ?? addUpstream(preferringSession: link)
+        attributeToInstance(upstream, on: upstream.pipe.link)
         upstream.requestCount += 1
         upstream.usedAt = now
         latest = upstream
@@ -162,8 +162,9 @@ final class UpstreamPool {
     /// The most recently used upstream, or else the newest one.
     var current: UpstreamConnection? { upstreams.first { $0 === latest } ?? upstreams.last }
 
-    func reportRequestResult(
-        _ ticket: inout RequestBalancer.PendingRequest?, _ result: RequestBalancer.BalancedRequestOutcome
+    func reportOutcomeToBalancer(
+        of ticket: inout RequestBalancer.PendingRequest?,
+        outcome result: RequestBalancer.BalancedRequestOutcome
     ) {
         if let ticket = ticket.take() { route?.balancer.finishRequest(ticket, result, at: worker.now) }
     }
@@ -173,37 +174,37 @@ final class UpstreamPool {
         worker.send(.expired(connection: route == nil ? nil : caller.id, request: request, reason: reason))
     }
 
-    func countRetry() { worker.retries += 1 }
+    func incrementRetryCounter() { worker.retries += 1 }
 
     /// Whether a request that got no answer on this upstream has a better chance on another.
     func isWorthRetrying(after upstream: UpstreamConnection) -> Bool {
         guard let balancer = route?.balancer, upstream.pipe.isOpened, !caller.hasEnded else { return false }
-        return upstream.requestCount > 1 || balancer.hasOpenInstance(besides: upstream.pipe.link)
-            || isInstanceRemoved(upstream)
+        return upstream.requestCount > 1 || balancer.hasAvailableInstance(besides: upstream.pipe.link)
+            || isTargetInstanceRemoved(of: upstream)
     }
 
     /// Returns whether the upstream's host has stopped responding while another instance is available.
     func shouldFailOver(_ upstream: UpstreamConnection) -> Bool {
         guard let route, upstream.pipe.isOpened,
-            route.balancer.instanceState(of: upstream.pipe.link) == .unresponsive
+            route.balancer.instanceAvailability(onSession: upstream.pipe.link) == .unresponsive
         else { return false }
-        return route.balancer.hasOpenInstance(besides: nil) && !caller.hasEnded
+        return route.balancer.hasAvailableInstance(besides: nil) && !caller.hasEnded
     }
 
-    private func isInstanceRemoved(_ upstream: UpstreamConnection) -> Bool {
-        upstream.pipe.isOpened && route?.balancer.instanceState(of: upstream.pipe.link) == nil
+    private func isTargetInstanceRemoved(of upstream: UpstreamConnection) -> Bool {
+        upstream.pipe.isOpened && route?.balancer.instanceAvailability(onSession: upstream.pipe.link) == nil
     }
 
     private func isUsable(_ upstream: UpstreamConnection) -> Bool {
-        upstream.pipe.connection != nil && upstream.acceptsRequests && !isInstanceRemoved(upstream)
+        upstream.pipe.connection != nil && upstream.acceptsRequests && !isTargetInstanceRemoved(of: upstream)
     }
 
     // MARK: Closing
 
     /// Closes idle upstreams that will get no more requests. A server instance that is being replaced waits for its upstreams to close.
-    func closeUnused() {
+    func closeUnusedUpstreams() {
         for upstream in upstreams where upstream.isIdle {
-            if !isUsable(upstream) || isUnneededSpare(upstream)
+            if !isUsable(upstream) || shouldCloseSpareUpstream(upstream)
                 || upstreams.last(where: { $0.pipe.link == upstream.pipe.link }) !== upstream
             {
                 remove(upstream)
@@ -211,28 +212,28 @@ final class UpstreamPool {
         }
     }
 
-    private func isUnneededSpare(_ upstream: UpstreamConnection) -> Bool {
+    private func shouldCloseSpareUpstream(_ upstream: UpstreamConnection) -> Bool {
         guard spareCount > 0, upstream !== latest, let route else { return false }
         return worker.now - upstream.usedAt >= Self.staleAge || route.spareCount > route.sparesMaximum
     }
 
-    /// When `closeUnused` will next have a spare upstream to close, or nil if there is none.
+    /// When `closeUnusedUpstreams` will next have a spare upstream to close, or nil if there is none.
     var spareDeadline: MonotonicTime? {
         spareCount == 0 ? nil : upstreams.compactMap { $0 === latest ? nil : $0.usedAt + Self.staleAge }.min()
     }
 
     func remove(_ upstream: UpstreamConnection) {
-        updateBalancerCount(for: upstream, on: nil)
+        attributeToInstance(upstream, on: nil)
         upstreams.removeAll { $0 === upstream }
         wasLastReset = upstream.pipe.isReset
         upstream.endpoint.take()?.close()
-        upstream.pipe.close()
+        upstream.pipe.halfCloseAndDiscardInput()
         guard upstreams.isEmpty else { return }
         let isRefused: Bool =
             !upstream.pipe.isOpened
             || upstream.requestCount == 0
-                && route?.balancer.hasOpenInstance(besides: upstream.pipe.link) != true
-        let isReplaced: Bool = isInstanceRemoved(upstream) && !upstream.pipe.hasEnded
+                && route?.balancer.hasAvailableInstance(besides: upstream.pipe.link) != true
+        let isReplaced: Bool = isTargetInstanceRemoved(of: upstream) && !upstream.pipe.hasEnded
         deadline =
             worker.now + (isReplaced ? Self.replacedTimeout : isRefused ? .seconds(0) : Self.closedTimeout)
     }
@@ -241,18 +242,18 @@ final class UpstreamPool {
 
     /// Returns whether an idle client connection should stay open. If it shouldn't, and the last upstream was reset, this
     /// function also resets the client's connection.
-    func shouldKeepIdleClient() -> Bool {
-        closeUnused()
-        if isExpired, wasLastReset { caller.reset() }
+    func pruneAndCheckIfClientStaysOpen() -> Bool {
+        closeUnusedUpstreams()
+        if isExpired, wasLastReset { caller.flushAndReset() }
         return !isExpired
     }
 
     func close() {
         for upstream in upstreams {
-            if caller.isReset { upstream.pipe.reset() }
+            if caller.isReset { upstream.pipe.flushAndReset() }
             remove(upstream)
         }
-        caller.close()
+        caller.halfCloseAndDiscardInput()
         route?.connectionCount -= 1
         if route != nil { worker.send(.released(caller.id)) }
     }

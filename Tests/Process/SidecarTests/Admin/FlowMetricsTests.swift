@@ -12,12 +12,12 @@ struct FlowMetricsTests {
     func flow() throws {
         var metrics = FlowMetrics()
         metrics.record(record(.open))
-        let live = metrics.totals(with: [record(.open, sent: 5, received: 7)])
+        let live = metrics.sortedTotals(includingOpenFlows: [record(.open, sent: 5, received: 7)])
         #expect(live.count == 1)
         #expect(live[0].totals.opened == 1 && live[0].totals.closed == 0)
         #expect(live[0].totals.sent == 5 && live[0].totals.received == 7)
         metrics.record(record(.close, sent: 10, received: 20, reason: .finished))
-        let closed = metrics.totals(with: [])
+        let closed = metrics.sortedTotals(includingOpenFlows: [])
         #expect(closed[0].totals.closed == 1 && closed[0].totals.sent == 10)
         #expect(metrics.cuts.isEmpty)
     }

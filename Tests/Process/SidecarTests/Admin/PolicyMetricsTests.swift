@@ -11,13 +11,13 @@ import Transport
         "the cut latency histogram has buckets per reason, and ignores flows that finished normally"
     )
     func histogram() {
-        var latencies = CutLatencies()
-        latencies.add(.policy, .milliseconds(2))
-        latencies.add(.policy, .seconds(9))
-        latencies.add(.lock, .milliseconds(0))
-        latencies.add(.finished, .seconds(1))
+        var latencies = CutLatencyHistograms()
+        latencies.recordCut(reason: .policy, latency: .milliseconds(2))
+        latencies.recordCut(reason: .policy, latency: .seconds(9))
+        latencies.recordCut(reason: .lock, latency: .milliseconds(0))
+        latencies.recordCut(reason: .finished, latency: .seconds(1))
         var text = PrometheusTextWriter()
-        latencies.write(to: &text)
+        latencies.writeHistograms(to: &text)
         let name = "mesh_authz_cut_latency_seconds"
         for line in [
             "# TYPE \(name) histogram", "\(name)_bucket{reason=\"policy\",le=\"0.001\"} 0",
@@ -32,16 +32,16 @@ import Transport
     @Test("a policy change counts every flow that it cut, and lists them up to a limit")
     func change() throws {
         let head = try #require(PolicyEpochAndHash(epoch: 1, hash: [UInt8](repeating: 1, count: 32)))
-        var change = PolicyChangeReport(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))
+        var change = PolicyClosedFlowsReport(head: head, at: MonotonicTime(nanoseconds: 5_000_000_000))
         for number in 0...Limits.policyChangeFlowsMaximum {
             let flow = FlowID([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: 16))
-            change.addClosedFlow(flow, after: .milliseconds(UInt64(number)))
+            change.addClosedFlow(flow, timeSincePolicyChange: .milliseconds(UInt64(number)))
         }
         #expect(change.flowCount == Limits.policyChangeFlowsMaximum + 1)
         #expect(change.flows.count == Limits.policyChangeFlowsMaximum)
         for (seconds, isCaused) in [(2, false), (3, true), (5, true), (7, true), (8, false)] {
             let time = MonotonicTime(nanoseconds: UInt64(seconds) * 1_000_000_000)
-            #expect(change.isCauseOfClose(at: time) == isCaused, "\(seconds) s")
+            #expect(change.isWithinAttributionWindow(time) == isCaused, "\(seconds) s")
         }
         #expect(change.duration == .milliseconds(UInt64(Limits.policyChangeFlowsMaximum)))
     }

@@ -10,7 +10,7 @@ import Testing
 
 /// An HTTP/2 client on stream 1 of a harness, or a server on another. It never widens a stream's window.
 private final class Peer {
-    let codec: HTTP2Codec
+    let codec: InMemoryHTTP2Codec
     private(set) var fields: [HTTP2StreamID: HPACKHeaders] = [:]
     private(set) var bodies: [HTTP2StreamID: Int] = [:]
     private(set) var resets: [HTTP2StreamID: HTTP2ErrorCode] = [:]
@@ -22,8 +22,8 @@ private final class Peer {
     private let id: UInt32
 
     init(_ harness: WorkerHarness, _ id: UInt32, limit: Int? = nil) {
-        (self.harness, self.id, codec) = (harness, id, HTTP2Codec(id == 1 ? .client : .server))
-        if let limit { codec.announce(maxConcurrentStreams: limit, isInitialSettings: true) }
+        (self.harness, self.id, codec) = (harness, id, InMemoryHTTP2Codec(id == 1 ? .client : .server))
+        if let limit { codec.sendStreamLimitSetting(limit, patchesInitialSettings: true) }
         exchange()
     }
 
@@ -135,7 +135,7 @@ struct HTTP2RelayTests {
         #expect(client.limits == [])
         let server = Peer(harness, upstream, limit: 250)
         client.exchange()
-        server.codec.announce(maxConcurrentStreams: 7, isInitialSettings: false)
+        server.codec.sendStreamLimitSetting(7, patchesInitialSettings: false)
         server.exchange()
         client.exchange()
         #expect(client.limits == [250, 7] && harness.finish())

@@ -8,7 +8,7 @@ import Workloads
 
 @testable import Sidecar
 
-extension HTTPExchange {
+extension HTTP1ConnectionStateMachine {
     fileprivate static let start = MonotonicTime(nanoseconds: 0)
 
     fileprivate convenience init() {
@@ -60,7 +60,7 @@ struct HTTPExchangeTests {
 
     @Test("no client can set or remove the caller's header", arguments: [1, 7, .max])
     func caller(step: Int) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(Self.chunked, step: step)
         #expect(
             exchange.forwarded
@@ -71,14 +71,14 @@ struct HTTPExchangeTests {
         "every method in capital letters passes the parser",
         arguments: RequestMethod.common.union(["LIST", "X_1"]))
     func methods(_ method: String) {
-        let exchange = HTTPExchange(HTTPRequestPermissions(caller: "a/b", rules: nil))
+        let exchange = HTTP1ConnectionStateMachine(HTTPRequestPermissions(caller: "a/b", rules: nil))
         exchange.ask("\(method) /../é HTTP/1.1||")
         #expect(exchange.forwarded == "\(method) /../é HTTP/1.1|Mesh-Caller: a/b||")
     }
 
     @Test("pipelined requests are answered in order, and a FIN waits for the last", arguments: [1, .max])
     func pipelining(step: Int) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(Self.get + "PUT /ok/1 HTTP/1.1|Content-Length: 3||abc" + Self.get, step: step)
         exchange.handleCallerEOF()
         #expect(exchange.statuses == [] && exchange.programEnding == nil)
@@ -102,7 +102,7 @@ struct HTTPExchangeTests {
             "HTTP/1.1 204 None|Transfer-Encoding: chunked||",
         ], [1, .max])
     func responses(_ response: String, step: Int) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         for _ in 0..<2 {
             exchange.ask(Self.get)
             exchange.answer(response, step: step)
@@ -120,7 +120,7 @@ struct HTTPExchangeTests {
         ],
         [1, .max])
     func ambiguousResponse(_ fields: String, step: Int) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(Self.get)
         exchange.answer("HTTP/1.1 200 OK|\(fields)||x", step: step)
         #expect(exchange.statuses == ["502"])
@@ -135,7 +135,7 @@ struct HTTPExchangeTests {
         "the client learns that mesh closes the connection after a body that the program may ignore",
         arguments: ["GET", "FOO"])
     func announcedClose(_ method: String) {
-        let exchange = HTTPExchange(HTTPRequestPermissions(caller: "a/b", rules: nil))
+        let exchange = HTTP1ConnectionStateMachine(HTTPRequestPermissions(caller: "a/b", rules: nil))
         exchange.ask("\(method) / HTTP/1.1|Content-Length: 1||x")
         exchange.answer(Self.ok, step: 3)
         #expect(
@@ -153,7 +153,7 @@ struct HTTPExchangeTests {
             "Connection : close", "A: b\nC: d", "A: b| c", "Content-Length: 18446744073709551615",
         ])
     func malformed(_ fields: String) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask("POST /ok/1 HTTP/1.1|\(fields)||" + Self.get)
         #expect(exchange.statuses == ["400"] && exchange.forwarded == "" && exchange.isClosed)
         #expect(
@@ -164,7 +164,7 @@ struct HTTPExchangeTests {
 
     @Test("a high byte after the target is refused", arguments: ["GET /ok/1|é", "GET /ok/1 é"], [1, .max])
     func highByte(_ request: String, step: Int) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(request, step: step)
         #expect(exchange.statuses == ["400"] && exchange.forwarded == "")
     }
@@ -175,7 +175,7 @@ struct HTTPExchangeTests {
         for fields in [
             "A: \(filler)|", String(repeating: "A: b|", count: Limits.requestFieldsMaximum + excess),
         ] {
-            let exchange = HTTPExchange()
+            let exchange = HTTP1ConnectionStateMachine()
             exchange.ask("GET /ok/1 HTTP/1.1|\(fields)|", step: 1_000)
             #expect(
                 exchange.statuses == (excess == 0 ? [] : ["431"])
@@ -185,13 +185,13 @@ struct HTTPExchangeTests {
 
     @Test("only an incomplete head times out")
     func timeout() {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask("|")
-        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(600))
+        exchange.failIfHeadTimedOut(at: HTTP1ConnectionStateMachine.start + .seconds(600))
         exchange.ask("GET /")
-        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(59))
+        exchange.failIfHeadTimedOut(at: HTTP1ConnectionStateMachine.start + .seconds(59))
         #expect(!exchange.isClosed)
-        exchange.failIfHeadTimedOut(at: HTTPExchange.start + .seconds(60))
+        exchange.failIfHeadTimedOut(at: HTTP1ConnectionStateMachine.start + .seconds(60))
         #expect(exchange.statuses == ["408"])
     }
 
@@ -202,7 +202,7 @@ struct HTTPExchangeTests {
             (get, "HTTP/1.1 101 Yes||", ["502"]),
         ])
     func tunnel(_ request: String, _ response: String, _ statuses: [String]) {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(request + Self.denied)
         exchange.answer(response)
         #expect(exchange.statuses == statuses && !exchange.forwarded.contains("h2c"))
@@ -211,7 +211,9 @@ struct HTTPExchangeTests {
 
     @Test("a body that the program may ignore can't become a request")
     func smuggling() {
-        let (bodiless, declined, twice) = (HTTPExchange(), HTTPExchange(), HTTPExchange())
+        let (bodiless, declined, twice) = (
+            HTTP1ConnectionStateMachine(), HTTP1ConnectionStateMachine(), HTTP1ConnectionStateMachine()
+        )
         bodiless.ask("GET /ok/1 HTTP/1.1|Content-Length: 33||" + Self.denied)
         #expect(bodiless.forwarded.contains("|Connection: close|"))
         declined.ask("POST /ok/1 HTTP/1.1|Expect: 100-continue|Content-Length: 33||")
@@ -227,13 +229,13 @@ struct HTTPExchangeTests {
         "a request that loses its rule ends, and one that keeps a rule continues",
         arguments: ["HTTP/1.1 2", "HTTP/1.1 200 OK||a"])
     func withdrawal(_ response: String) throws {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(Self.get)
         exchange.answer(response)
-        exchange.applyRequestGrant(
+        exchange.applyRequestPermissions(
             HTTPRequestPermissions(caller: "a/b", rules: try RequestRule.parseList(["* /ok/1"])))
         #expect(!exchange.isClosed)
-        exchange.applyRequestGrant(HTTPRequestPermissions(caller: "a/b", rules: []))
+        exchange.applyRequestPermissions(HTTPRequestPermissions(caller: "a/b", rules: []))
         #expect(
             exchange.programEnding == .reset
                 && exchange.events.contains(.refused(request: "GET /ok/1", .noRule)))
@@ -242,14 +244,14 @@ struct HTTPExchangeTests {
 
     @Test("a caller that doesn't read its refusals isn't read either")
     func backpressure() {
-        let exchange = HTTPExchange()
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.ask(Self.denied)
         #expect(!exchange.wantsCallerInput)
     }
 
     /// Answers each request that the program gets, and returns all that it got.
-    private static func serve(_ bytes: [UInt8], step: Int) -> HTTPExchange {
-        let exchange = HTTPExchange()
+    private static func serve(_ bytes: [UInt8], step: Int) -> HTTP1ConnectionStateMachine {
+        let exchange = HTTP1ConnectionStateMachine()
         exchange.send(bytes, step: step)
         var seen = 0
         while exchange.toProgram.readableBytes > seen {
@@ -281,11 +283,12 @@ struct HTTPExchangeTests {
             "POST /ok/é?é HTTP/1.0|Content-Length: 2||ab" + Self.get,
         ]
         try Mutations.check(
-            "requests", of: [requests], from: seeds.map(HTTPExchange.bytes), rounds: Mutations.rounds / 4)
+            "requests", of: [requests], from: seeds.map(HTTP1ConnectionStateMachine.bytes),
+            rounds: Mutations.rounds / 4)
         let responses: Mutations.Property = (
             "responses",
             { bytes in
-                let exchange = HTTPExchange()
+                let exchange = HTTP1ConnectionStateMachine()
                 exchange.ask(Self.upgrade)
                 exchange.send(bytes, step: 5, fromProgram: true)
                 precondition(
@@ -298,6 +301,7 @@ struct HTTPExchangeTests {
             "HTTP/1.1 200|Transfer-Encoding: chunked||1|x|0|A: b||",
         ]
         try Mutations.check(
-            "responses", of: [responses], from: answers.map(HTTPExchange.bytes), rounds: Mutations.rounds / 4)
+            "responses", of: [responses], from: answers.map(HTTP1ConnectionStateMachine.bytes),
+            rounds: Mutations.rounds / 4)
     }
 }

@@ -18,12 +18,12 @@ struct HTTPMessageTests {
         counts.add(.success, latency: .milliseconds(1))
         return counts
     }
-    private static let reports: [HTTPProcessReport] = [
+    private static let reports: [HTTPProcessToSidecarMessage] = [
         .started(version: 1, process: 7), .failed("why"), .counted(grant: 1, rule: "any", counts),
         .refused(origin, request: "GET /", .noRule, isEnforced: true),
         .refused(origin, request: "GET /", .policy("p"), isEnforced: false),
         .open(2, connection: 1, preferred: LinkID(number: 3)), .released(1), .retried(2),
-        .summary(RequestSummary(link: LinkID(number: 3)), route: 1), .revoked(.flow(2)),
+        .summary(InstanceRequestStatistics(link: LinkID(number: 3)), route: 1), .revoked(.flow(2)),
         .synced(backlog: .max),
     ]
 
@@ -42,7 +42,7 @@ struct HTTPMessageTests {
         ] {
             #expect(try HTTPProcessCommand(command.encoded) == command)
         }
-        for report in Self.reports { #expect(try HTTPProcessReport(report.encoded) == report) }
+        for report in Self.reports { #expect(try HTTPProcessToSidecarMessage(report.encoded) == report) }
     }
 
     @Test("the number of series is limited, and no request is lost beyond the limit")
@@ -66,9 +66,10 @@ struct HTTPMessageTests {
                     var input = $0
                     return try? HTTPProcessFrame.read(from: &input)
                 }
-                guard case .message(let message)? = frame, let report = try? HTTPProcessReport(message)
+                guard case .message(let message)? = frame,
+                    let report = try? HTTPProcessToSidecarMessage(message)
                 else { return }
-                precondition((try? HTTPProcessReport(report.encoded)) == report)
+                precondition((try? HTTPProcessToSidecarMessage(report.encoded)) == report)
                 guard case .counted(_, let rule, let counts) = report else { return }
                 var (metrics, text) = (RequestMetrics(), PrometheusTextWriter())
                 metrics.add(counts, peer: "a/b", port: 80, rule: rule)

@@ -12,7 +12,7 @@ final class WorkerHarness: HTTPFrameSink {
     var output: [UInt32: [UInt8]] = [:]
     private(set) var ended: Set<UInt32> = []
     private(set) var resets: Set<UInt32> = []
-    private(set) var reports: [HTTPProcessReport] = []
+    private(set) var reports: [HTTPProcessToSidecarMessage] = []
     /// The preferred instance of each upstream, or 0.
     private(set) var instances: [UInt32: UInt64] = [:]
     private var replies: [HTTPProcessFrame] = []
@@ -40,7 +40,7 @@ final class WorkerHarness: HTTPFrameSink {
         case .reset(let id, _): resets.insert(id)
         case .credit: break
         case .message(let bytes):
-            reports.append(try! HTTPProcessReport(bytes))
+            reports.append(try! HTTPProcessToSidecarMessage(bytes))
             guard case .open(let id, _, let link)? = reports.last else { return }
             instances[id] = link?.number ?? 0
             if let link { replies.append(.message(HTTPProcessCommand.opened(id, link).encoded)) }
@@ -79,7 +79,7 @@ final class WorkerHarness: HTTPFrameSink {
 
     func wait(seconds: UInt64) {
         now = now + .seconds(seconds)
-        _ = worker.tick(at: now)
+        _ = worker.handleDeadlinesAndReportCounters(at: now)
     }
 
     /// Resets all streams, and returns whether the worker has forgotten the connection.

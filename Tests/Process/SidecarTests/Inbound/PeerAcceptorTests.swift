@@ -31,7 +31,7 @@ struct PeerAcceptorTests {
         try #require(Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
         try #require(listen(listener, 64) == 0)
         port = try #require(Socket.localEndpoint(of: listener)).port
-        var capacity = HandshakeLimits()
+        var capacity = PendingHandshakeLimits()
         capacity.silent = 2
         capacity.handshaking = 3
         acceptor = PeerAcceptor([listener], capacity: capacity) { [admitted] socket in
@@ -39,15 +39,16 @@ struct PeerAcceptorTests {
         }
     }
 
-    private var keys: HandshakeTagKeys { HandshakeTagKeys(domain: domain, staticKeys: [key.publicKey]) }
+    private var keys: HandshakeTagKeySet { HandshakeTagKeySet(domain: domain, staticKeys: [key.publicKey]) }
 
     private func flight(tagged isTagged: Bool = true) -> [UInt8] {
         let preamble = HandshakePreamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: domain,
             topic: TopicID([UInt8](repeating: 2, count: 16))!)
         let message = (0..<48).map { _ in UInt8.random(in: 0...255) }
-        let key = isTagged ? FirstFlight.tagKey(staticKey: key.publicKey) : [1, 2, 3]
-        return FirstFlight.encode(preamble, message: message, key: key)
+        let key =
+            isTagged ? InitialHandshakePacket.authenticationTagKey(staticKey: key.publicKey) : [1, 2, 3]
+        return InitialHandshakePacket.encode(preamble, message: message, key: key)
     }
 
     private func connected(sending bytes: [UInt8] = []) throws -> Int32 {
@@ -151,7 +152,7 @@ struct PeerAcceptorTests {
             return pair[1]
         }
         // Before the thread runs, and after.
-        acceptor.receiveConnections(overUnixSocket: ends[0])
+        acceptor.addDescriptorPassingSocket(ends[0])
         let early = try give(flight())
         try acceptor.setHandshakeKeys(keys)
         #expect(try await admits(1))

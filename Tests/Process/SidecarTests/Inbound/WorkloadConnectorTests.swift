@@ -97,11 +97,11 @@ struct WorkloadConnectorTests {
         let thread = namespaces.thread
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let routes = pairs.map { WorkloadRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
-        let more = rest.map { WorkloadRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
+        let routes = pairs.map { WorkloadDialRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
+        let more = rest.map { WorkloadDialRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
         let promise = loop.makePromise(of: Outcome.self)
         let connector = try await loop.submit {
-            var all = WorkloadRoutes(routes)
+            var all = WorkloadDialRoutes(routes)
             all.rest = {
                 asked.count += 1
                 return more

@@ -10,8 +10,8 @@ struct WorkloadRoutesTests {
     private static let source = Endpoint(IPAddress(v4: 0xC612_0202), 40_000)
     private static let localSource = Endpoint(IPAddress(v4: 0xC613_0202), 40_000)
 
-    private func routes(isVeth: Bool, hasIPv6: Bool) -> WorkloadRoutes {
-        WorkloadRoutes(
+    private func routes(isVeth: Bool, hasIPv6: Bool) -> WorkloadDialRoutes {
+        WorkloadDialRoutes(
             to: 80, own: WorkloadRoutesTests.own, from: WorkloadRoutesTests.source,
             or: WorkloadRoutesTests.localSource, isVeth: isVeth
         ) { hasIPv6 ? WorkloadRoutesTests.twin($0) : nil }

@@ -15,7 +15,7 @@ struct NameServiceTests {
         let message = [0, UInt8(NameFixture.question.count)] + NameFixture.question
         for byte in message { try fixture.channel.writeInbound(ByteBuffer(bytes: [byte])) }
         #expect(fixture.asked.map(\.1) == [NameServiceQuery(kind: .a, name: "web.mesh", type: 1)])
-        fixture.service.answer(fixture.asked[0].0, .address(IPAddress(v4: 0xC612_0102)))
+        fixture.service.respond(to: fixture.asked[0].0, withAnswer: .address(IPAddress(v4: 0xC612_0102)))
         var answer = try #require(try fixture.channel.readOutbound(as: ByteBuffer.self))
         let length = answer.readInteger(as: UInt16.self)
         #expect(length.map(Int.init) == answer.readableBytes)
@@ -30,7 +30,7 @@ struct NameServiceTests {
         let message = [0, UInt8(NameFixture.question.count)] + NameFixture.question
         try fixture.channel.writeInbound(ByteBuffer(bytes: message + message))
         #expect(fixture.asked.count == 1)
-        fixture.service.answer(fixture.asked[0].0, .nameError)
+        fixture.service.respond(to: fixture.asked[0].0, withAnswer: .nameError)
         for _ in 0..<2 { #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) != nil) }
     }
 
@@ -39,7 +39,7 @@ struct NameServiceTests {
         let fixture = NameFixture()
         for port: UInt16 in [1, 1, 1, 2] { fixture.ask("web", fromPort: port) }
         #expect(fixture.asked.count == 1)
-        fixture.service.answer(fixture.asked[0].0, .nameError)
+        fixture.service.respond(to: fixture.asked[0].0, withAnswer: .nameError)
         #expect(fixture.answers.map(\.port) == [1, 2])
         fixture.ask("web", fromPort: 1)
         #expect(fixture.asked.count == 2)
@@ -52,9 +52,9 @@ struct NameServiceTests {
         for port in 1...60_000 { fixture.ask("silent", fromPort: UInt16(port)) }
         fixture.ask("late", fromPort: 2)
         #expect(fixture.asked.map(\.1.name) == ["early", "silent", "late"])
-        for index in [0, 2] { fixture.service.answer(fixture.asked[index].0, .nameError) }
+        for index in [0, 2] { fixture.service.respond(to: fixture.asked[index].0, withAnswer: .nameError) }
         #expect(fixture.answers.map(\.port) == [1, 2])
-        fixture.service.answer(fixture.asked[1].0, .serverFailure)
+        fixture.service.respond(to: fixture.asked[1].0, withAnswer: .serverFailure)
         #expect(fixture.answers.count <= Limits.nameAskersMaximum && fixture.answers.last?.port == 60_000)
         #expect(fixture.answers.count + Int(fixture.service.refusedCount) == 60_002)
     }
@@ -62,7 +62,7 @@ struct NameServiceTests {
     @Test("the askers of a closed connection are forgotten")
     func closedConnection() throws {
         var waiting = PendingDNSQueries<Int>()
-        let connection = PendingDNSQueries<Int>.Origin.connection(ObjectIdentifier(NameFixture.self))
+        let connection = PendingDNSQueries<Int>.ClientSource.connection(ObjectIdentifier(NameFixture.self))
         let message = try DNSQuestion(reading: NameFixture.question)
         let question = NameServiceQuery(kind: .a, name: "web.mesh")
         _ = waiting.add(question, for: .init(origin: connection, message: message, reply: 1))
@@ -91,7 +91,7 @@ struct NameServiceTests {
         fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum && fixture.service.refusedCount == 1)
         #expect(fixture.answers.map(\.code) == [DNSResponseCode.serverFailure])
-        fixture.service.answer(fixture.asked[0].0, .nameError)
+        fixture.service.respond(to: fixture.asked[0].0, withAnswer: .nameError)
         fixture.ask("web", fromPort: 2)
         #expect(fixture.asked.count == Limits.nameQueriesMaximum + 1)
     }
@@ -99,7 +99,7 @@ struct NameServiceTests {
     @Test("an answer that nobody waits for is dropped")
     func stray() throws {
         let fixture = NameFixture()
-        fixture.service.answer(DNSQueryID(number: 9), .nameError)
+        fixture.service.respond(to: DNSQueryID(number: 9), withAnswer: .nameError)
         #expect(try fixture.channel.readOutbound(as: ByteBuffer.self) == nil)
     }
 }

@@ -14,7 +14,7 @@ struct NamespaceFixture {
     static let isPermitted = geteuid() == 0
 
     let launcher: Int32
-    let thread: NamespaceThread
+    let thread: NamespaceSocketThreads
     private let events: EventLog
 
     init() throws {
@@ -23,7 +23,7 @@ struct NamespaceFixture {
         launcher = ends[0]
         let log = EventLog()
         events = log
-        thread = NamespaceThread(launcher: ends[1]) { log.add($0) }
+        thread = NamespaceSocketThreads(launcher: ends[1]) { log.add($0) }
         try thread.start()
     }
 
@@ -42,7 +42,7 @@ struct NamespaceFixture {
             })
     }
 
-    func waits(for condition: ([NamespaceEvent]) -> Bool) -> Bool { events.waits(condition) }
+    func waits(for condition: ([NamespaceThreadEvent]) -> Bool) -> Bool { events.waits(condition) }
 }
 
 /// The events that the thread reported.
@@ -50,16 +50,16 @@ struct NamespaceFixture {
 /// `@unchecked Sendable`: `events` is touched under `lock` only.
 final class EventLog: @unchecked Sendable {
     private let lock = ThreadLock()
-    private var events: [NamespaceEvent] = []
+    private var events: [NamespaceThreadEvent] = []
 
-    func add(_ event: NamespaceEvent) {
+    func add(_ event: NamespaceThreadEvent) {
         lock.withLock {
             events.append(event)
             lock.notify()
         }
     }
 
-    func waits(_ condition: ([NamespaceEvent]) -> Bool) -> Bool {
+    func waits(_ condition: ([NamespaceThreadEvent]) -> Bool) -> Bool {
         lock.lock()
         defer { lock.unlock() }
         while !condition(events) {
@@ -84,7 +84,7 @@ struct NamespaceThreadTests {
             kinds.append(twin)
         }
         for kind in kinds {
-            for _ in 0..<Limits.blankSocketsMaximum * 3 { close(try fixture.thread.takeSocket(kind)) }
+            for _ in 0..<Limits.blankSocketsMaximum * 3 { close(try fixture.thread.takePooledSocket(kind)) }
         }
         close(fixture.launcher)
     }
@@ -92,7 +92,7 @@ struct NamespaceThreadTests {
     @Test("a socket before the namespaces are there is refused")
     func early() throws {
         let fixture = try NamespaceFixture()
-        #expect(throws: SystemError.self) { try fixture.thread.takeSocket(.meshTCP) }
+        #expect(throws: SystemError.self) { try fixture.thread.takePooledSocket(.meshTCP) }
         close(fixture.launcher)
     }
 

@@ -34,7 +34,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.link.sent == Array("onetwothree".utf8) })
             try await fixture.run { state in
                 state.outbound?.receiveDatagram(ByteBuffer(string: "answer"))
-                state.outbound?.receivedBatchDidEnd()
+                state.outbound?.flushReceivedPayload()
             }
             #expect(workload.receive() == "answer")
         }
@@ -54,7 +54,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { state in
                 state.joinOutbound()
-                state.listener?.closeAfterOpenAssociations()
+                state.listener?.closeWhenAssociationsEnd()
             }
             workload.send("late")
             #expect(await fixture.eventually { $0.unreachable?.destination == virtual })
@@ -117,7 +117,7 @@ struct DatagramTests {
             #expect(await fixture.eventually { $0.beganCount == 1 })
             // In one step: the source is silenced for a second, and other tests can hold up this task for longer.
             try await fixture.run { state in
-                state.outbound?.cut(.policy)
+                state.outbound?.cut(reason: .policy)
                 workload.send("two")
             }
             let other = DatagramSocket(0x7F00_0002)
@@ -173,7 +173,7 @@ struct DatagramTests {
                 state.joinOutbound()
                 state.outbound?.setDatagramPort(other.port)
                 state.outbound?.receiveDatagram(ByteBuffer(string: "answer"))
-                state.outbound?.receivedBatchDidEnd()
+                state.outbound?.flushReceivedPayload()
             }
             #expect(workload.receive() == "answer")
             workload.send("more", to: other)
@@ -224,7 +224,7 @@ final class DatagramState: UDPAssociationOwner {
     let callerPorts = UDPSourcePortTable { _ in false }
     let loop: any EventLoop
     let events: SocketEventDispatcher
-    let thread: NamespaceThread
+    let thread: NamespaceSocketThreads
     let link = RecordingLink()
     var listener: DatagramListener?
     var inbound: InboundUDPAssociation?
@@ -234,7 +234,7 @@ final class DatagramState: UDPAssociationOwner {
     var unreachable: (source: Endpoint, destination: Endpoint)?
     var ended: CloseReason?
 
-    init(loop: any EventLoop, thread: NamespaceThread) throws {
+    init(loop: any EventLoop, thread: NamespaceSocketThreads) throws {
         self.loop = loop
         events = try SocketEventDispatcher(eventLoop: loop)
         self.thread = thread
@@ -244,10 +244,10 @@ final class DatagramState: UDPAssociationOwner {
 
     func receiveInbound(_ text: String) {
         inbound?.receiveDatagram(ByteBuffer(string: text))
-        inbound?.receivedBatchDidEnd()
+        inbound?.flushReceivedPayload()
     }
 
-    func makeAssociationIfAllowed<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+    func addAssociationIfWithinLimits<Made: WorkloadFlowHandler>(_ make: (FlowHandle) -> Made) -> Made? {
         make(FlowHandle(number: UInt64(beganCount + 1)))
     }
 
@@ -260,7 +260,7 @@ final class DatagramState: UDPAssociationOwner {
 
     var guestListener: DatagramListener?
 
-    func replyListener(at endpoint: Endpoint) -> DatagramListener? {
+    func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener? {
         let listener = DatagramListener(endpoint, owner: self)
         listener.isServed = false
         try? listener.open(thread, on: loop)
@@ -274,7 +274,8 @@ final class DatagramState: UDPAssociationOwner {
         listener.close()
     }
 
-    func holdUntilListenerExists(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint) {
+    func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
+    {
         sendPortUnreachable(source: source, destination: destination)
     }
 
@@ -282,7 +283,7 @@ final class DatagramState: UDPAssociationOwner {
         unreachable = (source, destination)
     }
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { ended = reason }
+    func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) { ended = reason }
 }
 
 struct DatagramFixture {
@@ -309,13 +310,13 @@ struct DatagramFixture {
     }
 
     func openInbound(_ pairs: [(Endpoint, Endpoint)]) async throws {
-        let routes = pairs.map { WorkloadRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
+        let routes = pairs.map { WorkloadDialRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
         try await run { state in
             let association = InboundUDPAssociation(
-                FlowHandle(number: 1), routes: WorkloadRoutes(routes), events: state.events,
+                FlowHandle(number: 1), routes: WorkloadDialRoutes(routes), events: state.events,
                 sockets: state.thread, callerPorts: state.callerPorts, owner: state)
             state.inbound = association
-            let isOpen = try association.openNextRoute()
+            let isOpen = try association.openSocketForNextRoute()
             #expect(isOpen)
             association.attachToStream(state.link, StreamID(number: 1))
         }

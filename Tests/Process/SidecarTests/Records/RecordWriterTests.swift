@@ -110,7 +110,7 @@ struct RecordWriterTests {
             try #require(mkdir(bench.path, 0o700) == 0)
             let writer = bench.writer { isPressed in told.withLock { $0.append(isPressed) } }
             writer.updateCredential(bench.credential(1))
-            writer.openEagerly()
+            writer.openRecordFileNow()
             for number in 0..<10 { writer.append(bench.record(UInt64(number))) }
             try await eventually { told.withLock { $0 } == [true] }
             #expect(writer.counts.written == 0 && writer.counts.failed == 0)

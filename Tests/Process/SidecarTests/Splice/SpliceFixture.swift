@@ -13,7 +13,7 @@ import Transport
 @testable import Sidecar
 
 /// Remembers what a flow does with its stream.
-final class RecordingLink: StreamLink {
+final class RecordingLink: StreamTransport {
     var sent: [UInt8] = []
     var isFinished = false
     var resetReason: CloseReason?
@@ -33,7 +33,7 @@ final class RecordingLink: StreamLink {
         sent += bytes.readableBytesView
         ports.append(port)
     }
-    func finishStream(_ stream: StreamID) { isFinished = true }
+    func finishSending(on stream: StreamID) { isFinished = true }
     func resetStream(_ stream: StreamID, _ reason: CloseReason) { resetReason = reason }
     func reportConsumedBytes(_ count: Int, on stream: StreamID) { consumedByteCount += count }
     func send(_ frame: ControlFrame) {}
@@ -42,7 +42,7 @@ final class RecordingLink: StreamLink {
 }
 
 /// The state that the test inspects; on the event loop only.
-final class SpliceState: FlowOwner {
+final class SpliceState: FlowHandlerOwner {
     let link = RecordingLink()
     let events: SocketEventDispatcher
     var flow: FlowSocket!
@@ -57,10 +57,10 @@ final class SpliceState: FlowOwner {
 
     func receive(_ text: String) {
         flow.receive(ByteBuffer(string: text))
-        flow.receivedBatchDidEnd()
+        flow.flushReceivedPayload()
     }
 
-    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { ended = reason }
+    func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) { ended = reason }
 }
 
 /// A state with its own event loop, which is the only place where it is accessed.

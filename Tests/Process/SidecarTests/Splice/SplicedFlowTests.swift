@@ -97,7 +97,7 @@ struct SplicedFlowTests {
     @Test("a cut by the caller's sidecar resets both programs, and the callee's sidecar waits for the reason")
     func cutByCaller() async throws {
         try await withPair { pair in
-            await pair.run { $0.lent.cut(.policy) }
+            await pair.run { $0.lent.cut(reason: .policy) }
             #expect(pair.caller.receiveError() == ECONNRESET)
             #expect(pair.callee.receiveError() == ECONNRESET)
             #expect(await pair.run { $0.calleeEnd } == nil)
@@ -167,17 +167,17 @@ private final class LentState {
     var callerEnd: CloseReason? { caller.ended }
     var calleeEnd: CloseReason? { callee.ended }
 
-    private final class Owner: FlowOwner {
+    private final class Owner: FlowHandlerOwner {
         var ended: CloseReason?
-        func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { ended = reason }
+        func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason) { ended = reason }
     }
 
     /// Tells the caller's side what the callee's says.
-    private final class Link: StreamLink {
+    private final class Link: StreamTransport {
         weak var lent: PassedSocketFlow?
         func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool { true }
         func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?) {}
-        func finishStream(_ stream: StreamID) {}
+        func finishSending(on stream: StreamID) {}
         func reportConsumedBytes(_ count: Int, on stream: StreamID) {}
         func isStreamAccepted(_ stream: StreamID) -> Bool { true }
         func queuedByteCount(on stream: StreamID) -> Int { 0 }
@@ -194,7 +194,7 @@ private final class LentState {
         let gate = DecisionEpochCounter(clock: { Now.current().monotonic })
         permit = try #require(
             Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
-                .permit(for: .allow("a test")))
+                .makeFlowPermit(for: .allow("a test")))
         for socket in [client, program] { Socket.setResetOnClose(socket) }
         lent = PassedSocketFlow(client, handle: FlowHandle(number: 1), owner: caller)
         spliced = SplicedFlow(

@@ -8,7 +8,7 @@ struct OutputQueueTests {
     @Test(
         "queued bytes come out in order, whatever the chunk size", arguments: [1, 1000, 700_000, 3_000_000])
     func order(piece: Int) {
-        var queue = ChunkedByteQueue()
+        var queue = ChunkedSendQueue()
         var written = 0
         var read = 0
         for round in 0..<60 {
@@ -39,7 +39,7 @@ struct OutputQueueTests {
 
     @Test("the queue loses no bytes while its client doesn't read")
     func pieces() {
-        var queue = ChunkedByteQueue()
+        var queue = ChunkedSendQueue()
         let reply = [UInt8](repeating: 7, count: Limits.stateOutputPiece / 3)
         for _ in 0..<30 { reply.withUnsafeBytes { queue.append($0) } }
         #expect(queue.send { _ in -1 } == -1)

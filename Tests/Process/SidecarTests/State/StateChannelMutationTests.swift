@@ -44,7 +44,7 @@ struct StateChannelMutationTests {
         configuration.conditional = .deny
         configuration.memory = .max
         configuration.replicas = 5
-        let settings = StateProcessSettings(
+        let settings = StateStoreProcessSettings(
             workload: "a/b", path: "/data", replica: [9], group: try #require(StateGroupID([UInt8](0..<16))),
             otherGroup: try #require(StateGroupID([UInt8](16..<32))), configuration: configuration,
             address: "here",

@@ -27,7 +27,7 @@ struct SpanExporterTests {
     private func exporter(
         _ port: UInt16, _ loop: any EventLoop, _ host: String = "127.0.0.1"
     ) throws -> SpanExporter {
-        let source = SpanEmitter(
+        let source = SpanSourceInstance(
             workload: try WorkloadName(namespace: "a", name: "b"), version: "1",
             instance: InstanceID([UInt8](repeating: 1, count: 16))!)
         return SpanExporter(
@@ -66,12 +66,12 @@ struct SpanExporterTests {
         #expect(text.contains("content-type: application/x-protobuf\r\n"))
         #expect(text.contains("host: \(host):\(collector.port)\r\n"))
         let end = try #require(Data(request).range(of: Data("\r\n\r\n".utf8)))
-        let source = SpanEmitter(
+        let source = SpanSourceInstance(
             workload: try WorkloadName(namespace: "a", name: "b"), version: "1",
             instance: InstanceID([UInt8](repeating: 1, count: 16))!)
         #expect(
             Array(request[end.upperBound...])
-                == FlowSpans.encodeExportRequest([record(1), record(2)], from: source))
+                == FlowSpanEncoder.encodeExportRequest([record(1), record(2)], from: source))
     }
 
     @Test("spans that a collector rejects are dropped, but stay queued if it is busy, silent or broken")

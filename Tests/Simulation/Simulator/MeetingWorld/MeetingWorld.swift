@@ -104,7 +104,7 @@ package struct MeetingWorld {
         nodes[index].sequence = 0
         nodes[index].topics = HostTopicFilter()
         hand(.trust(domain.bundle, domain.discoveryKey), to: index)
-        hand(.saved((try? SavedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
+        hand(.saved((try? ExitedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
         let run = nodes[index].run
         for event in [Event.look(index, run: run), .announce(index, run: run), .renew(index, run: run)] {

@@ -338,14 +338,14 @@ struct PolicyCase {
                 + other.listedServedPorts
         }
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
-        let from = DecisionPreview.SidecarInputs(configuration: own, standing: nil)
-        let to = DecisionPreview.SidecarInputs(configuration: other, standing: nil)
-        return DecisionPreview.callerDecision(
-            from, callee: other.workload, calleeInputs: nil, port: port, at: now
+        let from = AuthorizationPreview.SidecarInputs(configuration: own, standing: nil)
+        let to = AuthorizationPreview.SidecarInputs(configuration: other, standing: nil)
+        return AuthorizationPreview.callerSidecarDecision(
+            callerInputs: from, callee: other.workload, calleeInputs: nil, port: port, at: now
         )
         .isAllowed
-            && DecisionPreview.calleeDecision(
-                to, caller: own.workload, callerInputs: nil, port: port, at: now
+            && AuthorizationPreview.calleeSidecarDecision(
+                calleeInputs: to, caller: own.workload, callerInputs: nil, port: port, at: now
             )
             .isAllowed
     }

@@ -97,8 +97,12 @@ struct HTTPPortTests {
         let authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
         #expect(
             configuration.isHTTP(ServicePort(8080, .tcp)) && !configuration.isHTTP(ServicePort(8080, .udp)))
-        #expect(try !authorizer.mayServe(name("client"), port: ServicePort(5432, .tcp)).isAllowed)
-        #expect(try authorizer.mayServe(name("job"), port: ServicePort(5432, .tcp)).isAllowed)
+        #expect(
+            try !authorizer.authorizeInboundByConfig(from: name("client"), port: ServicePort(5432, .tcp))
+                .isAllowed)
+        #expect(
+            try authorizer.authorizeInboundByConfig(from: name("job"), port: ServicePort(5432, .tcp))
+                .isAllowed)
         #expect(
             try configuration.requestRules(for: name("job"), at: web)?.map(\.description) == [
                 "GET /", "PUT /a",

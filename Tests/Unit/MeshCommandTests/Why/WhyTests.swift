@@ -94,7 +94,7 @@ import Workloads
     func helpful() throws {
         let client = try WorkloadName(namespace: "default", name: "client")
         let web = try WorkloadName(namespace: "default", name: "web")
-        var refusal = RefusalAdvice.Refusal(
+        var refusal = RefusalAdvice.RefusedAttempt(
             rule: RefusalAdvice.notServed, direction: .outbound, source: client, destination: web,
             address: "",
             port: 53)

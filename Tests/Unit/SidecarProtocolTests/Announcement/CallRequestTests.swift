@@ -207,7 +207,7 @@ import Testing
             topic: NodeMessageTests.topic, certificate: try fixture.leaf(), incarnation: 1, sequence: 1,
             timeToLive: .seconds(90), endpoints: [endpoint, relay], versions: 1...1)
         #expect(announcement.ownEndpoints == [endpoint, relay] && announcement.relays.isEmpty)
-        announcement.set(relays: [relay])
+        announcement.markRelayEndpoints([relay])
         let read = try Announcement(canonical: try announcement.signed(by: TrustFixture.signing(1)))
         #expect(
             read.ownEndpoints == [endpoint] && read.relays == [relay] && read.endpoints == [endpoint, relay])

@@ -27,7 +27,7 @@ import Testing
             try initiator.writeMessage(payload: [1, 2, 3]), try policies.sign(policies.full()).encoded,
             policies.full().encodedBody(),
             FreshnessBeacon.signedBeaconBytes(of: fixture.bundle.id, at: TrustFixture.now, by: keys),
-            PolicyMessage.part(PolicyPart(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2])).item
+            PolicyMessage.part(PolicyChunk(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2])).item
                 .encoded(),
             PolicyOrOperatorKeyRequest(domain: fixture.bundle.id, key: keys.publicKey).signed(by: keys),
             SavedPolicyHead(domain: fixture.bundle.id, head: PolicyFixture.head).encoded(),

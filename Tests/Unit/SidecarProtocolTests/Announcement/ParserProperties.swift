@@ -127,7 +127,7 @@ enum ParserProperties {
         let subject = PolicySubject(try! WorkloadName(namespace: "default", name: "web"))
         for time in [document.issuedAt, WallTime(milliseconds: .min), WallTime(milliseconds: .max)] {
             let question = PolicyQuery(from: subject, to: subject, port: ServicePort(80, .tcp))
-            let verdict = policy.verdict(question, at: PolicyClockReadings(time))
+            let verdict = policy.verdict(question, at: WallAndSteadyTime(time))
             precondition(verdict.isAllowed == (verdict.reason == .finished))
             if let next = policy.nextTimeBoundary(after: time) { precondition(next > time) }
         }

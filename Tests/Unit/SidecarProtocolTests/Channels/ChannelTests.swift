@@ -84,11 +84,13 @@ import Testing
 
     @Test("a slow subscriber misses what has no room, hears where, and nothing out of order")
     func slow() throws {
-        var sender = ChannelSender(permitted: ["orders.*"])
-        var receiver = ChannelReceiver(wanted: ["orders.*"])
+        var sender = PubSubMessageSender(permitted: ["orders.*"])
+        var receiver = PubSubMessageReceiver(wanted: ["orders.*"])
         let text = [UInt8](repeating: 1, count: 100_000)
-        #expect(sender.enqueueIfWanted(text, to: bytes("other")) == .unwanted)
-        for number in 0..<20 { _ = sender.enqueueIfWanted(text + [UInt8(number)], to: bytes("orders.new")) }
+        #expect(sender.enqueueIfPermittedAndSubscribed(text, to: bytes("other")) == .unwanted)
+        for number in 0..<20 {
+            _ = sender.enqueueIfPermittedAndSubscribed(text + [UInt8(number)], to: bytes("orders.new"))
+        }
         #expect(sender.missed > 0 && sender.sent + sender.missed == 20)
         #expect(sender.waitingByteCount <= Limits.channelQueueBytesMaximum + 64)
         var heard: [UInt8] = []
@@ -97,28 +99,28 @@ import Testing
         }
         #expect(heard == (0..<UInt8(sender.sent)).map { $0 })
         #expect(receiver.received == sender.sent && receiver.missed == sender.missed)
-        #expect(sender.enqueueIfWanted(text, to: bytes("orders.new")) == .queued)
+        #expect(sender.enqueueIfPermittedAndSubscribed(text, to: bytes("orders.new")) == .queued)
     }
 
     @Test("the longest message fits an empty queue, and one byte more is missed")
     func longest() {
-        var sender = ChannelSender(permitted: ["*"])
+        var sender = PubSubMessageSender(permitted: ["*"])
         let text = [UInt8](repeating: 1, count: Limits.channelMessageBytesMaximum)
         let channel = [UInt8](repeating: 2, count: Limits.channelNameBytesMaximum)
-        #expect(sender.enqueueIfWanted(text, to: channel) == .queued)
+        #expect(sender.enqueueIfPermittedAndSubscribed(text, to: channel) == .queued)
         while sender.takeOutput() != nil {}
-        #expect(sender.enqueueIfWanted(text + [1], to: channel) == .missed)
-        #expect(sender.enqueueIfWanted(text, to: channel + [2]) == .missed)
+        #expect(sender.enqueueIfPermittedAndSubscribed(text + [1], to: channel) == .missed)
+        #expect(sender.enqueueIfPermittedAndSubscribed(text, to: channel + [2]) == .missed)
     }
 
     @Test("a subscriber that says what it wants is sent nothing else")
     func interest() throws {
-        var sender = ChannelSender(permitted: ["*"])
-        var receiver = ChannelReceiver(wanted: ["a"])
-        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
-        #expect(sender.enqueueIfWanted([1], to: bytes("b")) == .unwanted)
+        var sender = PubSubMessageSender(permitted: ["*"])
+        var receiver = PubSubMessageReceiver(wanted: ["a"])
+        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receiveSubscriptionFrames($0) }
+        #expect(sender.enqueueIfPermittedAndSubscribed([1], to: bytes("b")) == .unwanted)
         #expect(receiver.setSubscribedPatterns(["a", "b"]) && !receiver.setSubscribedPatterns(["a", "b"]))
-        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receive($0) }
-        #expect(sender.enqueueIfWanted([1], to: bytes("b")) == .queued)
+        try receiver.subscriptionFrame.withUnsafeBytes { try sender.receiveSubscriptionFrames($0) }
+        #expect(sender.enqueueIfPermittedAndSubscribed([1], to: bytes("b")) == .queued)
     }
 }

@@ -53,13 +53,13 @@ private struct Manager {
 
     mutating func signPolicy(at step: Int, _ change: (inout PolicyDocument) -> Void) throws {
         var document =
-            PolicyDocument.merged(policies.policies)
+            PolicyDocument.mergeConcurrentPolicies(policies.policies)
             ?? PolicyDocument(
                 trustDomain: roots.bundle.id, epoch: 0, issuedAt: TrustFixture.now, mode: .enforce,
                 unmatched: .configs)
         document.issuedAt = TrustFixture.now + .seconds(UInt64(step))
         change(&document)
-        document.prepareAsSuccessor(of: policies.policies, rulesChangedAt: nil)
+        document.setEpochAndLedger(toSucceed: policies.policies, rulesChangedAt: nil)
         let policy = try document.signedWithoutValidation(by: key, certificate: certificates.policy)
         #expect(try policies.verifyAndStore(policy, bundle: roots.bundle) == .adopted)
     }

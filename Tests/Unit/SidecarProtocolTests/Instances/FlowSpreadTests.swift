@@ -10,9 +10,11 @@ import Testing
     private static func error(_ weights: [UInt64], callers: Int, flows: (Int) -> Int) -> Double {
         var counts = weights.map { _ in 0 }
         for caller in 0..<callers {
-            var spread = TrafficSplitSequence(caller: UInt64(caller))
+            var spread = TrafficSplitPointGenerator(caller: UInt64(caller))
             for _ in 0..<flows(caller) {
-                counts[TrafficSplitSequence.weightedIndex(of: spread.nextPoint(), weights: weights)!] += 1
+                counts[
+                    TrafficSplitPointGenerator.weightedIndex(
+                        of: spread.nextPointOnCircle(), weights: weights)!] += 1
             }
         }
         let all = Double(counts.reduce(0, +))
@@ -33,13 +35,14 @@ import Testing
 
     @Test("a version without a share gets nothing, and without any nobody is chosen")
     func none() {
-        var spread = TrafficSplitSequence(at: 7)
+        var spread = TrafficSplitPointGenerator(at: 7)
         #expect(
             (0..<1_000).allSatisfy { _ in
-                TrafficSplitSequence.weightedIndex(of: spread.nextPoint(), weights: [0, 3, 0]) == 1
+                TrafficSplitPointGenerator.weightedIndex(of: spread.nextPointOnCircle(), weights: [0, 3, 0])
+                    == 1
             })
-        #expect(TrafficSplitSequence.weightedIndex(of: 5, weights: [0, 0]) == nil)
-        #expect(TrafficSplitSequence.weightedIndex(of: .max, weights: [1, 1]) == 1)
+        #expect(TrafficSplitPointGenerator.weightedIndex(of: 5, weights: [0, 0]) == nil)
+        #expect(TrafficSplitPointGenerator.weightedIndex(of: .max, weights: [1, 1]) == 1)
     }
 }
 

@@ -15,7 +15,7 @@ import Testing
         var open: [(end: MonotonicTime, server: Int, flow: FlowHandle)] = []
         var last: UInt64 = 0
 
-        init(_ latency: [UInt64], locality: [Locality] = []) {
+        init(_ latency: [UInt64], locality: [InstanceProximity] = []) {
             self.latency = latency.map { .milliseconds($0) }
             all = latency.indices.map {
                 .init(
@@ -31,7 +31,7 @@ import Testing
             now = now + pause
             for done in open where done.end <= now {
                 all[done.server].experience.recordSuccess()
-                all[done.server].experience.recordLatency(after: latency[done.server], at: done.end)
+                all[done.server].experience.addLatencySample(latency[done.server], at: done.end)
                 all[done.server].experience.recordFlowEnd(done.flow)
             }
             open.removeAll { $0.end <= now }
@@ -127,17 +127,17 @@ import Testing
     @Test("a version that has no healthy instance leaves its share to the others")
     func shares() throws {
         let web = try WorkloadName(namespace: "default", name: "web")
-        let split = VersionShares(
+        let split = ParsedTrafficSplit(
             TrafficSplit(web, [.init("1.4", 80), .init("2", 20)], since: WallTime(seconds: 0)))
         var servers = Servers([1, 1, 1, 1])
         for (index, version) in ["1.4.1", "1.4.2", "2.0", "3"].enumerated() {
             servers.all[index].version = VersionPrefix(version)
         }
         func counts() -> [Int] {
-            var (spread, counts) = (TrafficSplitSequence(caller: 3), [0, 0, 0, 0])
+            var (spread, counts) = (TrafficSplitPointGenerator(caller: 3), [0, 0, 0, 0])
             for _ in 0..<10_000 {
                 let picked = InstanceSelector.selectCandidate(
-                    from: servers.all, split: (split, spread.nextPoint()), at: servers.now,
+                    from: servers.all, split: (split, spread.nextPointOnCircle()), at: servers.now,
                     using: &servers.chances)
                 counts[Int(picked!.link.number)] += 1
             }

@@ -23,7 +23,9 @@ struct RequestBalancerTests {
             now = now + .milliseconds(milliseconds)
             balancer.finishRequest(ticket, result, at: now)
         }
-        #expect(balancer.takeSummaries(at: now).map { Int($0.requests) } == counts.filter { $0 > 0 })
+        #expect(
+            balancer.takePerInstanceRequestSummaries(at: now).map { Int($0.requests) }
+                == counts.filter { $0 > 0 })
         return counts
     }
 

@@ -42,14 +42,14 @@ struct HostDismissalTests {
         var second = try first.admit(2)
         let before = second.bundle.roster.statements.map(\.encoded)
         try first.sign(.removal, second)
-        #expect(!first.bundle.roster.isActiveManagerRemoved(byStatements: before + [[1, 2]]))
+        #expect(!first.bundle.roster.wouldRemoveActiveManager(statements: before + [[1, 2]]))
         try second.sign(.removal, first)
         try first.hear(second)
         try second.hear(first)
         #expect(dismissal(try first.issuer(1), first) == nil)
         #expect(dismissal(try first.issuer(2), second) == nil)
         #expect(
-            first.bundle.roster.isActiveManagerRemoved(
-                byStatements: second.bundle.roster.statements.map(\.encoded)))
+            first.bundle.roster.wouldRemoveActiveManager(
+                statements: second.bundle.roster.statements.map(\.encoded)))
     }
 }

@@ -37,8 +37,8 @@ struct HostRegisterTests {
             try register.admitHost(request(key: 6), proof: proof, ownName: "a", at: start)
         }
         let fixture = try TrustFixture()
-        let certificate = try host.issuerCertificate(
-            of: fixture.bundle.trustDomain, by: fixture.rootKeys, at: start.wall, serial: 9)
+        let certificate = try host.makeIssuerCertificate(
+            trustDomain: fixture.bundle.trustDomain, signedBy: fixture.rootKeys, at: start.wall, serial: 9)
         #expect(certificate.names == [pattern, .meshOwn] && certificate.subject == .host("b"))
         #expect(certificate.isSigned(by: fixture.rootKeys.publicKey))
     }
@@ -61,10 +61,12 @@ struct HostRegisterTests {
                 key: TrustFixture.signing(9).publicKey,
                 host: TrustFixture.signing(key).publicKey, kind: kind)
         }
-        #expect(try register.operatorHost(for: spec(5)).name == "b")
-        #expect(throws: JoinRefusal.mayNotOperate("b")) { try register.operatorHost(for: spec(5, .issuer)) }
-        #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.operatorHost(for: spec(6)) }
-        #expect(throws: JoinRefusal.unregistered("?")) { try register.operatorHost(for: spec(7)) }
+        #expect(try register.authorizedOperatorHost(for: spec(5)).name == "b")
+        #expect(throws: JoinRefusal.mayNotOperate("b")) {
+            try register.authorizedOperatorHost(for: spec(5, .issuer))
+        }
+        #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.authorizedOperatorHost(for: spec(6)) }
+        #expect(throws: JoinRefusal.unregistered("?")) { try register.authorizedOperatorHost(for: spec(7)) }
         #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.promoteToManager("c") }
         #expect(try HostRegistry(canonical: register.encoded()).hosts == register.hosts)
     }

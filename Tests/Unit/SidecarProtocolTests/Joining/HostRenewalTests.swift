@@ -8,7 +8,7 @@ import Testing
 struct HostRenewalTests {
     private let fixture: TrustFixture
     private let request: IssuerCertificateRequest
-    private let former: HostRegistry.Host
+    private let former: HostRegistry.RegisteredHost
     private let proof = JoinTokenTests.secret.proof
     private let now = Now(
         monotonic: MonotonicTime(nanoseconds: 9), wall: TrustFixture.now + .seconds(100 * 86_400))
@@ -16,11 +16,11 @@ struct HostRenewalTests {
     init() throws {
         fixture = try TrustFixture(names: ["shop/*"])
         request = IssuerCertificateRequest(host: "other", issuerKey: fixture.issuerKeys.publicKey)
-        former = try HostRegistry.Host(
+        former = try HostRegistry.RegisteredHost(
             renewing: fixture.issuer.encoded, request, fixture.bundle, isRevoked: false)
     }
 
-    private func invited(_ hosts: [HostRegistry.Host], toRun names: [IdentityPattern] = []) throws
+    private func invited(_ hosts: [HostRegistry.RegisteredHost], toRun names: [IdentityPattern] = []) throws
         -> HostRegistry
     {
         var register = HostRegistry(hosts: hosts)
@@ -46,13 +46,14 @@ struct HostRenewalTests {
     @Test("a removed key, another key's or domain's certificate, and a taken name are refused")
     func refused() throws {
         #expect(throws: JoinRefusal.removed) {
-            try HostRegistry.Host(renewing: fixture.issuer.encoded, request, fixture.bundle, isRevoked: true)
+            try HostRegistry.RegisteredHost(
+                renewing: fixture.issuer.encoded, request, fixture.bundle, isRevoked: true)
         }
         let other = try TrustFixture(seed: 0xB0)
         let foreign = IssuerCertificateRequest(host: "b", issuerKey: other.issuerKeys.publicKey)
         for bytes in [fixture.issuer.encoded, other.issuer.encoded, [1]] {
             #expect(throws: JoinRefusal.notRenewable) {
-                try HostRegistry.Host(renewing: bytes, foreign, fixture.bundle, isRevoked: false)
+                try HostRegistry.RegisteredHost(renewing: bytes, foreign, fixture.bundle, isRevoked: false)
             }
         }
         var register = try invited([former])

@@ -9,14 +9,15 @@ struct HostRestorationTests {
     func signature() {
         let own = TrustFixture.signing(1)
         let other = TrustFixture.signing(2)
-        let restoration = HostRestorationRecord(at: TrustFixture.now, signedBy: own)
-        #expect(HostRestorationRecord(canonical: restoration.encoded, of: own.publicKey) == restoration)
-        #expect(HostRestorationRecord(canonical: restoration.encoded, of: other.publicKey) == nil)
+        let restoration = HostRestoredFromBackupRecord(at: TrustFixture.now, signedBy: own)
+        #expect(
+            HostRestoredFromBackupRecord(canonical: restoration.encoded, of: own.publicKey) == restoration)
+        #expect(HostRestoredFromBackupRecord(canonical: restoration.encoded, of: other.publicKey) == nil)
         for index in restoration.encoded.indices {
             var bytes = restoration.encoded
             bytes[index] ^= 1
-            #expect(HostRestorationRecord(canonical: bytes, of: own.publicKey) == nil)
-            #expect(HostRestorationRecord(canonical: Array(bytes[..<index]), of: own.publicKey) == nil)
+            #expect(HostRestoredFromBackupRecord(canonical: bytes, of: own.publicKey) == nil)
+            #expect(HostRestoredFromBackupRecord(canonical: Array(bytes[..<index]), of: own.publicKey) == nil)
         }
     }
 }

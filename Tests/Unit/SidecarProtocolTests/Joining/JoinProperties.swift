@@ -25,7 +25,7 @@ enum JoinProperties {
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         let answer = JoinAnswer.admitted(grant, by: "a")
         let pattern = IdentityPattern(namespace: .any, name: .any)
-        let host = HostRegistry.Host(
+        let host = HostRegistry.RegisteredHost(
             name: "b", key: key.publicKey, names: [pattern], joined: TrustFixture.now)
         let code = try JoinTokenTests.code([
             .name("a.example", port: 1), .endpoint(Endpoint(IPAddress(v4: 1), 2)),
@@ -126,7 +126,7 @@ enum JoinProperties {
 
     private static let now = Now(monotonic: MonotonicTime(nanoseconds: 9), wall: TrustFixture.now)
 
-    private static func invited(_ host: HostRegistry.Host) throws -> HostRegistry {
+    private static func invited(_ host: HostRegistry.RegisteredHost) throws -> HostRegistry {
         var register = HostRegistry()
         let secret = JoinTokenTests.secret
         try register.addInvitation(

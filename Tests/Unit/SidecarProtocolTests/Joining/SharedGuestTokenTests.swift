@@ -27,17 +27,18 @@ struct SharedGuestTokenTests {
             addresses: [.init(.endpoint(endpoint), isOfHost: true)], signedBy: manager.key)
     }
 
-    private func request(signedBy key: SigningKeyPair, at time: WallTime? = nil) throws -> GuestRequest {
+    private func request(signedBy key: SigningKeyPair, at time: WallTime? = nil) throws -> GuestJoinRequest {
         let own = TrustFixture.signing(90)
         let trustRequest = IssuerCertificateRequest(host: "pod", issuerKey: own.publicKey).signed(by: own)
-        return try GuestRequest(canonical: GuestRequest.encoded(trustRequest, at: time ?? now, signedBy: key))
+        return try GuestJoinRequest(
+            canonical: GuestJoinRequest.encoded(trustRequest, at: time ?? now, signedBy: key))
     }
 
     @Test("only the token's secret makes a request, and not the verifier that hosts hold")
     func requests() throws {
         let a = try ManagerFixture(1)
         let token = try token(by: a)
-        func refusal(_ request: GuestRequest, revoked: [[UInt8]] = [], at time: WallTime? = nil)
+        func refusal(_ request: GuestJoinRequest, revoked: [[UInt8]] = [], at time: WallTime? = nil)
             -> JoinRefusal?
         {
             do throws(JoinRefusal) {
@@ -63,14 +64,14 @@ struct SharedGuestTokenTests {
         var a = try ManagerFixture(1)
         var b = try a.admit(2)
         let token = try token(by: a)
-        #expect(token.isVerified(by: b.bundle))
+        #expect(token.hasTrustedSignature(in: b.bundle))
         try b.sign(.removal, a, keeping: isKept ? [token.termsID] : [])
-        #expect(token.isVerified(by: b.bundle) == isKept)
+        #expect(token.hasTrustedSignature(in: b.bundle) == isKept)
         #expect(
             token.state(in: b.bundle.roster, isRevoked: { _ in false }, at: now)
                 == (isKept ? .active : .ended))
-        #expect(try !self.token(by: a, toRun: "db").isVerified(by: b.bundle))
-        #expect(try !self.token(by: ManagerFixture(9)).isVerified(by: b.bundle))
+        #expect(try !self.token(by: a, toRun: "db").hasTrustedSignature(in: b.bundle))
+        #expect(try !self.token(by: ManagerFixture(9)).hasTrustedSignature(in: b.bundle))
     }
 
     @Test(
@@ -83,16 +84,16 @@ struct SharedGuestTokenTests {
         var host = KnownHost(name: "a", issuerKeyID: [1], endpoints: [endpoint], at: now)
         host.sharesGuestTokens = true
         func problem(_ hosts: [KnownHost], revoked: Set<[UInt8]> = [], after seconds: UInt64 = 0)
-            -> GuestTokenHealthCheck.Problem?
+            -> GuestTokenDiagnoser.TokenProblem?
         {
-            var review = GuestTokenHealthCheck(
+            var review = GuestTokenDiagnoser(
                 next.bundle, hosts: hosts, revoked: revoked, at: now + .seconds(seconds))
             return review.mostUrgentProblem(of: token)
         }
         #expect(problem([host]) == nil && problem([], revoked: [token.terms.id]) == nil)
         #expect(problem([]) == .addressesGone && problem([host], revoked: [[1]]) == .addressesGone)
         #expect([901, 1_000, 90_000].map { problem([host], after: $0) } == [.expiresSoon, .expired, nil])
-        var found: [GuestTokenHealthCheck.Problem?] = []
+        var found: [GuestTokenDiagnoser.TokenProblem?] = []
         for number in UInt8(3)...14 {
             try next.sign(.removal, manager)
             manager = try next.admit(number)
@@ -159,15 +160,15 @@ struct SharedGuestTokenTests {
             "shared-guest-tokens",
             { bytes in
                 if let read = try? SharedGuestToken(canonical: bytes) {
-                    precondition(read == token || !read.isVerified(by: a.bundle))
+                    precondition(read == token || !read.hasTrustedSignature(in: a.bundle))
                 }
                 if let read = try? GuestTokenStore(canonical: bytes) {
                     precondition((try? GuestTokenStore(canonical: read.encoded())) == read)
                 }
-                if let read = try? GuestAnswer(canonical: bytes) {
-                    precondition((try? GuestAnswer(canonical: read.encoded())) == read)
+                if let read = try? GuestJoinResponse(canonical: bytes) {
+                    precondition((try? GuestJoinResponse(canonical: read.encoded())) == read)
                 }
-                if let read = try? GuestRequest(canonical: bytes) { precondition(read.encoded == bytes) }
+                if let read = try? GuestJoinRequest(canonical: bytes) { precondition(read.encoded == bytes) }
                 if case .guest(let read)? = try? NodeMessage(canonical: bytes) {
                     precondition(
                         (try? NodeMessage(canonical: NodeMessage.guest(read).encoded())) == .guest(read))
@@ -178,7 +179,7 @@ struct SharedGuestTokenTests {
             "shared-guest-tokens", of: [property],
             from: [
                 token.encoded, store.encoded(), request(signedBy: secret.guestKey).encoded,
-                GuestAnswer(.refused("a"), statements: a.bundle.roster.statements).encoded(),
+                GuestJoinResponse(.refused("a"), statements: a.bundle.roster.statements).encoded(),
                 NodeMessage.guest(.token(.certify(number: 1, recordID: token.recordID, request: [1])))
                     .encoded(),
             ], rounds: Mutations.rounds / 10)

@@ -21,7 +21,8 @@ import Testing
         )
     }
 
-    static func complete(_ pattern: HandshakePattern = .XK) throws -> (NoiseTransport, NoiseTransport) {
+    static func complete(_ pattern: HandshakePattern = .XK) throws -> (NoiseTransportKeys, NoiseTransportKeys)
+    {
         var (initiator, responder) = sides(pattern)
         _ = try responder.readMessage(initiator.writeMessage(payload: []))
         _ = try initiator.readMessage(responder.writeMessage(payload: []))

@@ -7,7 +7,7 @@ import Workloads
 
 @Suite struct CompiledPolicyTests {
     let fixture: PolicyFixture
-    let now = PolicyClockReadings(TrustFixture.now)
+    let now = WallAndSteadyTime(TrustFixture.now)
 
     init() throws { fixture = try PolicyFixture() }
 
@@ -53,7 +53,7 @@ import Workloads
         question.to.version = "2"
         question.to.topics = ["svc/default/web"]
         question.from.executable = .init(digest: [UInt8](repeating: 7, count: 32), attested: .issuer)
-        #expect(rule.matchesIgnoringTime(question))
+        #expect(rule.matchesIgnoringTimeWindow(question))
         for change: (inout PolicyQuery) -> Void in [
             { $0.from.labels["team"] = "blue" }, { $0.to.version = "1" }, { $0.to.topics = [] },
             { $0.port = ServicePort(80, .udp) }, { $0.from.executable?.attested = .own },
@@ -61,11 +61,11 @@ import Workloads
         ] {
             var other = question
             change(&other)
-            #expect(!rule.matchesIgnoringTime(other))
+            #expect(!rule.matchesIgnoringTimeWindow(other))
         }
         rule.from.believesOwnWord = true
         question.from.executable?.attested = .own
-        #expect(rule.matchesIgnoringTime(question))
+        #expect(rule.matchesIgnoringTimeWindow(question))
     }
 
     @Test("a version is the same to a policy as to shares and names")
@@ -154,7 +154,7 @@ import Workloads
         func reason(_ to: String, _ clock: UInt64, _ steady: UInt64) -> CloseReason {
             policy.verdict(
                 PolicyFixture.question("a", to, 1),
-                at: PolicyClockReadings(
+                at: WallAndSteadyTime(
                     clock: now.clock + .seconds(clock), steady: now.clock + .seconds(steady))
             ).reason
         }
@@ -176,7 +176,7 @@ import Workloads
         func isAllowed(_ minutes: UInt64) -> Bool {
             policy.verdict(
                 PolicyFixture.question("a", "b", 1),
-                at: PolicyClockReadings(midnight + .seconds(minutes * 60))
+                at: WallAndSteadyTime(midnight + .seconds(minutes * 60))
             ).isAllowed
         }
         #expect(!isAllowed(0) && !isAllowed(359) && isAllowed(360) && isAllowed(1319) && !isAllowed(1320))
@@ -204,7 +204,7 @@ import Workloads
                 let question = randomQuestion(&numbers)
                 func first(_ action: PolicyRule.Action) -> Int? {
                     rules.firstIndex {
-                        $0.action == action && $0.matchesIgnoringTime(question)
+                        $0.action == action && $0.matchesIgnoringTimeWindow(question)
                             && $0.window.contains(now.clock)
                     }
                 }

@@ -6,7 +6,7 @@ import Testing
 @Suite struct FreshnessTests {
     let fixture: PolicyFixture
     let keys = TrustFixture.signing(0x60)
-    var freshness = BeaconFreshness()
+    var freshness = PolicyFreshnessTracker()
     let start = Now(monotonic: MonotonicTime(nanoseconds: 0) + .seconds(1_000), wall: TrustFixture.now)
 
     init() throws { fixture = try PolicyFixture() }
@@ -78,9 +78,9 @@ import Testing
     @Test("a key's beacons stop counting when the policy no longer names the key")
     mutating func keysChange() throws {
         #expect(try freshness.verifyAndRecordBeacon(beacon(start.wall), for: document, at: start))
-        freshness.removeStateOfKeys(notIn: [keys.publicKey])
+        freshness.discardBeacons(notSignedByAnyOf: [keys.publicKey])
         #expect(freshness.isFresh(at: start.monotonic))
-        freshness.removeStateOfKeys(notIn: [])
+        freshness.discardBeacons(notSignedByAnyOf: [])
         #expect(!freshness.isFresh(at: start.monotonic))
     }
 

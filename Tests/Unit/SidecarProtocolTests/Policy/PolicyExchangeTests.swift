@@ -130,10 +130,10 @@ import Testing
         var giver = exchange(holding: policy)
         let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: start.wall, by: TrustFixture.signing(0x60))
-        #expect(giver.receive(beacon: beacon, from: nil, at: start).count == 1)
-        #expect(giver.receive(beacon: beacon, from: nil, at: start).isEmpty)
+        #expect(giver.handleFreshnessBeacon(beacon, from: nil, at: start).count == 1)
+        #expect(giver.handleFreshnessBeacon(beacon, from: nil, at: start).isEmpty)
         var asker = exchange()
-        #expect(asker.receive(beacon: beacon, from: nil, at: start).isEmpty)
+        #expect(asker.handleFreshnessBeacon(beacon, from: nil, at: start).isEmpty)
         _ = converse(&asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         #expect(asker.freshness.until == start.monotonic + Limits.lease)
     }
@@ -146,16 +146,16 @@ import Testing
         var giver = exchange(holding: policy)
         let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: start.wall, by: TrustFixture.signing(0x60))
-        _ = giver.receive(beacon: beacon, from: nil, at: start)
+        _ = giver.handleFreshnessBeacon(beacon, from: nil, at: start)
         var asker = Exchange(domain: fixture.trust.bundle.id, readsAside: true)
         _ = converse(&asker, &giver, asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic))
         #expect(asker.isParsing && asker.freshness.until == nil)
-        #expect(asker.verifyDeferredBeacon(at: start).isEmpty)
+        #expect(asker.verifyBeaconReceivedDuringDownload(at: start).isEmpty)
         _ = asker.finishParsing(
             .success(policy), as: policy.head, bundle: fixture.trust.bundle, at: start.monotonic)
-        #expect(asker.verifyDeferredBeacon(at: start).count == 1)
+        #expect(asker.verifyBeaconReceivedDuringDownload(at: start).count == 1)
         #expect(asker.freshness.until == start.monotonic + Limits.lease)
-        #expect(asker.verifyDeferredBeacon(at: start).isEmpty)
+        #expect(asker.verifyBeaconReceivedDuringDownload(at: start).isEmpty)
     }
 
     @Test("a peer that sends a policy other than the announced one is skipped for the next peer")
@@ -167,7 +167,7 @@ import Testing
         #expect(asker.handlePeerPolicyHead(second.head, from: 2, at: start.monotonic).isEmpty)
         let bytes = first.encoded
         let events = say(
-            .part(PolicyPart(head: second.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
+            .part(PolicyChunk(head: second.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
             to: &asker, from: 1)
         #expect(errors(events) == [.wrongHead(first.head, expected: second.head)])
         #expect(messages(events) == [.request(second.head, offset: 0)])
@@ -182,7 +182,7 @@ import Testing
         _ = asker.handlePeerPolicyHead(forged.head, from: 1, at: start.monotonic)
         let bytes = forged.encoded
         let events = say(
-            .part(PolicyPart(head: forged.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
+            .part(PolicyChunk(head: forged.head, offset: 0, total: UInt32(bytes.count), bytes: bytes)),
             to: &asker)
         #expect(errors(events) == [.badSignature])
         #expect(asker.store.current == nil)
@@ -215,7 +215,7 @@ import Testing
         _ = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
         let total = UInt32(policy.encoded.count)
         for index in 0..<UInt32(160) {
-            let part = PolicyPart(
+            let part = PolicyChunk(
                 head: policy.head, offset: index, total: total, bytes: [policy.encoded[Int(index)]])
             _ = say(.part(part), to: &asker, at: at(UInt64(index) / 8))
         }
@@ -239,14 +239,14 @@ import Testing
     func strayParts() throws {
         let policy = try fixture.large()
         var asker = exchange()
-        let part = PolicyPart(head: policy.head, offset: 0, total: 100, bytes: [1])
+        let part = PolicyChunk(head: policy.head, offset: 0, total: 100, bytes: [1])
         #expect(say(.part(part), to: &asker).isEmpty)
         _ = asker.handlePeerPolicyHead(policy.head, from: 1, at: start.monotonic)
         #expect(say(.part(part), to: &asker, from: 2).isEmpty)
         #expect(say(.part(part), to: &asker).isEmpty)
         // The same again, and one of another length, lie at the wrong place.
         #expect(say(.part(part), to: &asker).isEmpty)
-        _ = say(.part(PolicyPart(head: policy.head, offset: 1, total: 101, bytes: [1])), to: &asker)
+        _ = say(.part(PolicyChunk(head: policy.head, offset: 1, total: 101, bytes: [1])), to: &asker)
         #expect(asker.store.current == nil && asker.isFetching)
     }
 

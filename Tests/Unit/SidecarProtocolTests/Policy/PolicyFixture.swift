@@ -24,7 +24,7 @@ struct PolicyFixture {
     }
 
     func document(
-        epoch: UInt64 = 1, _ rules: [PolicyRule] = [], mode: PolicyDocument.Mode = .enforce,
+        epoch: UInt64 = 1, _ rules: [PolicyRule] = [], mode: PolicyDocument.EnforcementMode = .enforce,
         unmatched: PolicyDocument.UnmatchedFlowAction = .configs
     ) -> PolicyDocument {
         var document = PolicyDocument(

@@ -24,7 +24,7 @@ import Testing
             _ change: (inout PolicyDocument) -> Void = { _ in }
         ) throws -> SignedPolicy {
             var document =
-                PolicyDocument.merged(store.policies)
+                PolicyDocument.mergeConcurrentPolicies(store.policies)
                 ?? PolicyDocument(
                     trustDomain: trust.bundle.id, epoch: 0, issuedAt: now, mode: .enforce, unmatched: .configs
                 )
@@ -32,7 +32,7 @@ import Testing
             document.locks.removeAll { $0.until <= document.issuedAt }
             if let file { document.rules = file }
             change(&document)
-            document.prepareAsSuccessor(of: store.policies, rulesChangedAt: file == nil ? nil : now)
+            document.setEpochAndLedger(toSucceed: store.policies, rulesChangedAt: file == nil ? nil : now)
             let policy = try document.signedWithoutValidation(by: keys, certificate: certificate)
             let change = try store.verifyAndStore(policy, bundle: trust.bundle)
             #expect(change == .adopted, "one's own next policy is the highest")
@@ -157,9 +157,9 @@ import Testing
         contents.hostKeyID = issuer
         let certificate = try contents.signed(by: trust.rootKeys)
         #expect(certificate.contents.hostKeyID == issuer)
-        var document = try #require(PolicyDocument.merged(hosts[0].store.policies))
+        var document = try #require(PolicyDocument.mergeConcurrentPolicies(hosts[0].store.policies))
         document.revocations = []
-        document.prepareAsSuccessor(of: hosts[0].store.policies, rulesChangedAt: nil)
+        document.setEpochAndLedger(toSucceed: hosts[0].store.policies, rulesChangedAt: nil)
         let forged = try document.signedWithoutValidation(
             by: TrustFixture.signing(0x22), certificate: certificate)
         #expect(throws: PolicyError.revokedKey(keyID: issuer)) {

@@ -6,7 +6,7 @@ import Workloads
 
 @Suite("Request rules in the policy")
 struct RequestPolicyTests {
-    private let time = PolicyClockReadings(TrustFixture.now)
+    private let time = WallAndSteadyTime(TrustFixture.now)
 
     private func rule(_ action: PolicyRule.Action, _ request: String, from: String = "*/*") throws
         -> PolicyRule
@@ -17,7 +17,7 @@ struct RequestPolicyTests {
     }
 
     private func policy(
-        _ rules: [PolicyRule], _ mode: PolicyDocument.Mode = .enforce,
+        _ rules: [PolicyRule], _ mode: PolicyDocument.EnforcementMode = .enforce,
         unmatched: PolicyDocument.UnmatchedFlowAction = .deny
     ) throws -> CompiledPolicy {
         var document = try PolicyFixture().document(mode: mode, unmatched: unmatched)
@@ -28,14 +28,17 @@ struct RequestPolicyTests {
     private func flow(from caller: PolicySubject = PolicyFixture.subject("web"), isInspected: Bool? = true)
         -> PolicyQuery
     {
-        .forFlow(
-            from: caller, to: PolicyFixture.subject("api"), ServicePort(80, .tcp), isInspected: isInspected)
+        .forInMeshFlow(
+            from: caller, to: PolicyFixture.subject("api"), port: ServicePort(80, .tcp),
+            isInspected: isInspected)
     }
 
     private func decide(_ policy: CompiledPolicy, _ path: String, _ question: PolicyQuery? = nil)
         -> RequestDecision
     {
-        let restrictions = [policy.requestRestriction(question ?? flow(), at: time)].compactMap { $0 }
+        let restrictions = [policy.httpRequestRestriction(for: question ?? flow(), at: time)].compactMap {
+            $0
+        }
         return HTTPRequestPermissions(caller: "a/b", rules: nil, restrictions: restrictions).authorizeRequest(
             method: "GET", target: Array(path.utf8))
     }
@@ -56,7 +59,7 @@ struct RequestPolicyTests {
     func precedence() throws {
         let rules = try [rule(.allow, "GET /a/*"), rule(.deny, "* /a/b")]
         let (narrow, wide) = try (policy(rules), policy(rules + [PolicyFixture.rule(.allow)]))
-        let denial = RequestRefusal.policy("policy 3 requests deny[1] \"r\"")
+        let denial = RequestRefusalReason.policy("policy 3 requests deny[1] \"r\"")
         #expect(
             decide(narrow, "/a/c") == .allowed(rule: "any") && decide(wide, "/c") == .allowed(rule: "any"))
         #expect(decide(narrow, "/c") == .refused(.policy("policy 3 no rule allows this request")))

@@ -115,11 +115,12 @@ struct WayInTests {
         if !hasOwnRule { rules.append(PolicyFixture.rule(.allow, from: "\(row.caller)", to: "shop/api")) }
         var document = try PolicyFixture().document(mode: .enforce, unmatched: .deny)
         document.allRules = rules
-        let end = DecisionPreview.SidecarInputs(
+        let end = AuthorizationPreview.SidecarInputs(
             configuration: configuration, standing: (now.wall + .seconds(60), PolicyFixture.head),
             policy: CompiledPolicy(document, head: PolicyFixture.head))
-        return DecisionPreview.allowedRequests(
-            end, from: PolicySubject(row.caller), isMarkedOutside: isMarked, port: Self.port, at: now)
+        return AuthorizationPreview.allowedHTTPRequests(
+            calleeInputs: end, from: PolicySubject(row.caller), isMarkedOutside: isMarked, port: Self.port,
+            at: now)
     }
 
     @Test("the clients of mesh forward at another address than the loopback are outside clients")
@@ -128,7 +129,9 @@ struct WayInTests {
         var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
         line.isForwarded = true
         #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: line) == .forwarder)
-        #expect(PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(Self.edge))?.from == .outside)
+        #expect(
+            PolicyQuery.forOutsideClients(at: line, of: opener, ownSubject: PolicySubject(Self.edge))?.from
+                == .outside)
     }
 
     @Test(
@@ -144,7 +147,8 @@ struct WayInTests {
         #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
         if row.hasLine {
             let asksPolicy: Bool =
-                PolicyQuery.forOutsideClients(line, of: opener, PolicySubject(row.caller)) != nil
+                PolicyQuery.forOutsideClients(at: line, of: opener, ownSubject: PolicySubject(row.caller))
+                != nil
             #expect(
                 asksPolicy == way.isOutside, "the policy's rules for whole connections of outside clients")
         }

@@ -30,10 +30,10 @@ import Workloads
     private func end(
         _ configuration: WorkloadConfiguration, _ rules: [PolicyRule],
         _ unmatched: PolicyDocument.UnmatchedFlowAction
-    ) -> DecisionPreview.SidecarInputs {
+    ) -> AuthorizationPreview.SidecarInputs {
         let document = fixture.document(rules, unmatched: unmatched)
         let policy = CompiledPolicy(document, head: PolicyFixture.head)
-        return DecisionPreview.SidecarInputs(
+        return AuthorizationPreview.SidecarInputs(
             configuration: configuration, standing: (now.wall + .seconds(600), policy.head), policy: policy)
     }
 
@@ -72,9 +72,11 @@ import Workloads
             var callee = end(own, [], .configs)
             callee.policy = CompiledPolicy(document, head: PolicyFixture.head)
             return own.serves.filter {
-                DecisionPreview.allowedRequests(callee, from: PolicySubject(caller), port: $0, at: now)
-                    .authorizeRequest(
-                        method: "GET", target: Array("/a".utf8)) == .allowed(rule: "any")
+                AuthorizationPreview.allowedHTTPRequests(
+                    calleeInputs: callee, from: PolicySubject(caller), port: $0, at: now
+                )
+                .authorizeRequest(
+                    method: "GET", target: Array("/a".utf8)) == .allowed(rule: "any")
             }.map(\.port)
         }
         let peer = try WorkloadName(namespace: "shop", name: "web")
@@ -105,8 +107,8 @@ import Workloads
         func isAllowed(
             _ rules: PolicyRule..., unmatched: PolicyDocument.UnmatchedFlowAction = .configs, index: Int = 0
         ) -> Bool {
-            DecisionPreview.outsideClientDecision(
-                end(portRelay, rules, unmatched), publishIndex: index, at: now
+            AuthorizationPreview.outsideClientDecision(
+                inputs: end(portRelay, rules, unmatched), publishEntryIndex: index, at: now
             )
             .isAllowed
         }
@@ -142,10 +144,12 @@ import Workloads
             let to = end(own, [rule], unmatched)
             let port = ServicePort(8080, .tcp)
             return [
-                DecisionPreview.callerDecision(from, callee: vault, calleeInputs: to, port: port, at: now)
-                    .isAllowed,
-                DecisionPreview.calleeDecision(
-                    to, caller: caller.workload, callerInputs: from, port: port, at: now
+                AuthorizationPreview.callerSidecarDecision(
+                    callerInputs: from, callee: vault, calleeInputs: to, port: port, at: now
+                )
+                .isAllowed,
+                AuthorizationPreview.calleeSidecarDecision(
+                    calleeInputs: to, caller: caller.workload, callerInputs: from, port: port, at: now
                 )
                 .isAllowed,
             ]

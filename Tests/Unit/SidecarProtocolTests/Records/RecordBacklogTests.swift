@@ -18,7 +18,7 @@ struct RecordBacklogTests {
     }
 
     private func append(_ second: Int64, _ backlog: inout FlowRecordWriteQueue) -> Bool {
-        backlog.append(record(second))
+        backlog.enqueueIfNotFull(record(second))
     }
 
     private func filled(_ count: Int) -> FlowRecordWriteQueue {

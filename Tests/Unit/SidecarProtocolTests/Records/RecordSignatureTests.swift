@@ -49,14 +49,15 @@ struct RecordSignatureTests {
     @Test("a sidecar signs as it begins, after 64 lines and not 63, and a minute after an unsigned line")
     func due() throws {
         var signer = FlowLogSigner(instance: instance, incarnation: 1)
-        let unsigned = signer.signWrittenLines(.begin, chainHash: [], at: start)
+        let unsigned = signer.signWrittenLines(reason: .begin, chainHash: [], at: start)
         #expect(signer.dueSignature == nil && unsigned == nil)
         signer.recordLineWritten(at: start.monotonic)
         #expect(signer.deadline == nil && !signer.hasUnsignedLines)
         signer = FlowLogSigner(instance: instance, incarnation: 1)
         signer.setSigningCredential(try credential(1))
         #expect(signer.dueSignature == .begin && signer.certificates.count == 2)
-        let begun = signer.signWrittenLines(.begin, chainHash: [UInt8](repeating: 0, count: 32), at: start)
+        let begun = signer.signWrittenLines(
+            reason: .begin, chainHash: [UInt8](repeating: 0, count: 32), at: start)
         #expect(begun?.statement.mark == .begin)
         #expect(signer.dueSignature == nil && signer.deadline == nil)
         for _ in 0..<(Limits.recordSignatureLines - 1) { signer.recordLineWritten(at: start.monotonic) }
@@ -65,7 +66,7 @@ struct RecordSignatureTests {
         signer.recordLineWritten(at: start.monotonic + .seconds(5))
         #expect(signer.dueSignature == .periodic)
         #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
-        _ = signer.signWrittenLines(.periodic, chainHash: [UInt8](repeating: 0, count: 32), at: start)
+        _ = signer.signWrittenLines(reason: .periodic, chainHash: [UInt8](repeating: 0, count: 32), at: start)
         #expect(signer.dueSignature == nil && signer.deadline == nil && !signer.hasUnsignedLines)
     }
 
@@ -75,7 +76,7 @@ struct RecordSignatureTests {
         for number in [UInt8(1), 2] {
             let credential = try credential(number)
             signer.setSigningCredential(credential)
-            let signed = signer.signWrittenLines(.periodic, chainHash: [], at: start)
+            let signed = signer.signWrittenLines(reason: .periodic, chainHash: [], at: start)
             let (statement, signature) = try #require(signed)
             #expect(statement.isValid(signature: signature, by: credential.signingKey.publicKey))
             #expect(signer.certificates.first == credential.certificate.encoded)

@@ -14,7 +14,7 @@ struct FirstFlightGateTests {
 
     private func gate() -> FirstHandshakeMessageFilter {
         FirstHandshakeMessageFilter(
-            HandshakeTagKeys(domain: domain, staticKeys: [new.publicKey, old.publicKey]))
+            HandshakeTagKeySet(domain: domain, staticKeys: [new.publicKey, old.publicKey]))
     }
 
     private func flight(
@@ -24,14 +24,15 @@ struct FirstFlightGateTests {
             pattern: pattern, offered: 1...1, chosen: 1, domain: domain ?? self.domain,
             topic: TopicID([UInt8](repeating: 2, count: 16))!)
         let message = (0..<(pattern == .xk ? 48 : 32)).map { _ in UInt8.random(in: 0...255) }
-        return FirstFlight.encode(
-            preamble, message: message, key: FirstFlight.tagKey(staticKey: key.publicKey))
+        return InitialHandshakePacket.encode(
+            preamble, message: message,
+            key: InitialHandshakePacket.authenticationTagKey(staticKey: key.publicKey))
     }
 
     private func judge(_ gate: inout FirstHandshakeMessageFilter, _ bytes: [UInt8])
-        -> FirstHandshakeMessageFilter.Verdict
+        -> FirstHandshakeMessageFilter.HandshakeCheckResult
     {
-        bytes.withUnsafeBytes { gate.check($0) }
+        bytes.withUnsafeBytes { gate.checkFirstMessage($0) }
     }
 
     @Test("a flight to the newest key or to a replaced one passes, once")
@@ -77,7 +78,7 @@ struct FirstFlightGateTests {
     @Test("of a key that was taken away nothing passes any longer")
     func otherKeys() {
         var gate = gate()
-        gate.setKeys(HandshakeTagKeys(domain: domain, staticKeys: [new.publicKey]))
+        gate.setKeys(HandshakeTagKeySet(domain: domain, staticKeys: [new.publicKey]))
         #expect(judge(&gate, flight(to: old)) == .refused)
         #expect(judge(&gate, flight(to: new)) == .passes)
     }

@@ -44,7 +44,7 @@ struct GoldenTranscriptTests {
         let beacon = FreshnessBeacon.signedBeaconBytes(
             of: fixture.trust.bundle.id, at: TrustFixture.now, by: TrustFixture.signing(0x60))
         let part = PolicyMessage.part(
-            PolicyPart(head: policy.head, offset: 0, total: 3, bytes: [1, 2, 3]))
+            PolicyChunk(head: policy.head, offset: 0, total: 3, bytes: [1, 2, 3]))
         let lines = [
             ("policy", policy.encoded), ("beacon", beacon), ("part", part.item.encoded()),
             ("request", PolicyMessage.request(policy.head, offset: 7).item.encoded()),
@@ -91,7 +91,7 @@ struct GoldenTranscriptTests {
         pair.ends[0].session.send(.calls(.ports([80, 443])))
         pair.ends[1].session.send(
             .verdicts(
-                PortVerdicts(
+                PortAccessDecisions(
                     head: head, decisionEpoch: 4,
                     ports: [.init(port: webOpen.port, verdict: .allow, rule: "accepts[0] default/client")])))
         pair.pump()

@@ -12,8 +12,8 @@ struct HandshakeSlotsTests {
         ConnectionSource(IPAddress(v4: 0x0A00_0000 + number))
     }
 
-    private func slots(_ change: (inout HandshakeLimits) -> Void = { _ in }) -> Slots {
-        var capacity = HandshakeLimits()
+    private func slots(_ change: (inout PendingHandshakeLimits) -> Void = { _ in }) -> Slots {
+        var capacity = PendingHandshakeLimits()
         change(&capacity)
         return Slots(capacity: capacity)
     }

@@ -12,8 +12,8 @@ struct LinkPaceTests {
         for (index, (roundTrip, retransmissions)) in readings.enumerated() {
             let now = MonotonicTime(nanoseconds: 0) + .milliseconds(5 * UInt64(index))
             #expect(pace.isSampleDue(at: now))
-            pace.update(
-                TCPPacingState.TCPStatisticsSample(
+            pace.updatePacing(
+                from: TCPPacingState.TCPStatisticsSample(
                     windowBytes: window, roundTrip: .milliseconds(roundTrip),
                     shortestRoundTrip: .milliseconds(shortest), retransmissions: retransmissions), at: now)
             #expect(!pace.isSampleDue(at: now + .milliseconds(4)))

@@ -10,7 +10,7 @@ struct RoundTripTests {
         var clocks = SessionTimers(start: now, isInitiator: true)
         func measure(milliseconds: UInt64) {
             let ping = clocks.registerOutgoingPing(at: now)
-            _ = clocks.recordPongAndCheckRepeat(ping, at: now + .milliseconds(milliseconds))
+            _ = clocks.recordPongAndCheckIfRemeasuring(ping, at: now + .milliseconds(milliseconds))
         }
         measure(milliseconds: 1)
         clocks.recordRekeyFinished(at: now)

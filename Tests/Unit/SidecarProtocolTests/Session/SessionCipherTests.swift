@@ -7,7 +7,7 @@ import Testing
 /// Which cipher records have, and how long its keys last.
 @Suite("The cipher of a session's records", .enabled(if: NoiseCipher.aesGCM.isAvailable))
 struct SessionCipherTests {
-    static let unknown = RecordCiphers(rawValue: 1 << 63 | 2)
+    static let unknown = OptionalRecordCiphers(rawValue: 1 << 63 | 2)
 
     static func ciphers(_ pair: SessionPair) -> [NoiseCipher?] {
         pair.ends.flatMap(\.ciphers)
@@ -15,7 +15,7 @@ struct SessionCipherTests {
 
     @Test("the cipher is AESGCM if both sides support it, and ChaChaPoly otherwise")
     func choice() throws {
-        let all: [RecordCiphers] = [[], .aesGCM, Self.unknown, [.aesGCM, Self.unknown]]
+        let all: [OptionalRecordCiphers] = [[], .aesGCM, Self.unknown, [.aesGCM, Self.unknown]]
         for caller in all {
             for callee in all {
                 let pair = try SessionPair.established(ciphers: (caller, callee))
@@ -63,10 +63,10 @@ struct SessionCipherTests {
             return try state.encrypt(associatedData: [], plaintext: [1, 2, 3])
         }
         let state = CipherState(key: key)
-        let one = try sealed(state.switchingCipher(to: .aesGCM, hash: [1]))
-        #expect(try one != sealed(state.switchingCipher(to: .aesGCM, hash: [2])))
+        let one = try sealed(state.derivedState(forCipher: .aesGCM, handshakeHash: [1]))
+        #expect(try one != sealed(state.derivedState(forCipher: .aesGCM, handshakeHash: [2])))
         #expect(try one != sealed(CipherState(key: key, cipher: .aesGCM)))
-        #expect(try one == sealed(state.switchingCipher(to: .aesGCM, hash: [1])))
+        #expect(try one == sealed(state.derivedState(forCipher: .aesGCM, handshakeHash: [1])))
     }
 
     @Test("a set of ciphers that is no number is refused")

@@ -81,7 +81,7 @@ final class TestEphemerals {
 func allowed(_ gate: DecisionEpochCounter = DecisionEpochCounter()) -> FlowPermit {
     let web = try! WorkloadName(namespace: "default", name: "web")
     return Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
-        .permit(for: .allow("a test"))!
+        .makeFlowPermit(for: .allow("a test"))!
 }
 
 let webOpen = FlowOpenRequest(port: ServicePort(80, .tcp), sourcePort: 40_000)
@@ -127,12 +127,12 @@ final class SessionPair {
         calleeKey: X25519PublicKey? = nil, announced: ClosedRange<UInt8> = 1...1,
         callerVersions: ClosedRange<UInt8> = 1...1, calleeVersions: ClosedRange<UInt8> = 1...1,
         source: CredentialSource? = nil, wall: WallTime = TestDomain.start,
-        ciphers: (caller: RecordCiphers, callee: RecordCiphers) = ([], []),
+        ciphers: (caller: OptionalRecordCiphers, callee: OptionalRecordCiphers) = ([], []),
         hybrid: (caller: HybridKeyAgreement, callee: HybridKeyAgreement) = (.off, .off)
     ) throws {
         now = Now(monotonic: MonotonicTime(nanoseconds: 1_000_000_000), wall: wall)
         self.source = source ?? CredentialSource(callee)
-        let target = DialTarget(
+        let target = PeerDialTarget(
             endpoints: [], staticKey: calleeKey ?? callee.staticKey.publicKey,
             workload: try WorkloadName(namespace: "default", name: name),
             topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: announced)
@@ -152,7 +152,7 @@ final class SessionPair {
 
     /// Both established, with default credentials.
     static func established(
-        ciphers: (caller: RecordCiphers, callee: RecordCiphers) = ([], [])
+        ciphers: (caller: OptionalRecordCiphers, callee: OptionalRecordCiphers) = ([], [])
     ) throws -> SessionPair {
         let domain = try TestDomain()
         let pair = try SessionPair(
@@ -241,7 +241,7 @@ final class SessionPair {
             var plain = [UInt8](repeating: 0, count: count)
             let length = try plain.withUnsafeMutableBytes { out in
                 try wire.withUnsafeBytes {
-                    try ends[end].session.receive(
+                    try ends[end].session.receiveHandshakeMessageOrRecord(
                         UnsafeRawBufferPointer(rebasing: $0[..<count]), into: out, at: now)
                 }
             }
@@ -276,7 +276,7 @@ final class SessionPair {
     func openStream(_ open: FlowOpenRequest = webOpen) -> StreamID {
         let id = ends[0].session.openStream(open, permit: allowed())!
         pump()
-        _ = ends[1].session.attachPermit(to: id, permit: allowed())
+        _ = ends[1].session.authorizeInboundStream(id, permit: allowed())
         return id
     }
 

@@ -61,7 +61,9 @@ struct SessionHandshakeTests {
             var out = [UInt8](repeating: 0, count: flight.count)
             let error = #expect(throws: SessionError.self) {
                 try flight.withUnsafeBytes { flight in
-                    try out.withUnsafeMutableBytes { _ = try session.receive(flight, into: $0, at: pair.now) }
+                    try out.withUnsafeMutableBytes {
+                        _ = try session.receiveHandshakeMessageOrRecord(flight, into: $0, at: pair.now)
+                    }
                 }
             }
             #expect(error == .repeatedFirstFlight)
@@ -71,14 +73,15 @@ struct SessionHandshakeTests {
 
     @Test("the replay cache holds first flights up to its limit, and then drops the oldest half")
     func replayLimit() throws {
-        func flight(_ number: Int) throws -> FirstFlight {
+        func flight(_ number: Int) throws -> InitialHandshakePacket {
             let preamble = HandshakePreamble(
                 pattern: .xk, offered: 1...1, chosen: 1,
                 domain: TrustDomainID([UInt8](repeating: 1, count: 32))!,
                 topic: TopicID([UInt8](repeating: 2, count: 16))!)
             var message = [UInt8](repeating: 0, count: 48)
             (message[0], message[1]) = (UInt8(number & 0xFF), UInt8(number >> 8))
-            return try FirstFlight(parsing: FirstFlight.encode(preamble, message: message, key: [1, 2, 3]))
+            return try InitialHandshakePacket(
+                parsing: InitialHandshakePacket.encode(preamble, message: message, key: [1, 2, 3]))
         }
         var answered = HandshakeReplayCache()
         let most = Limits.answeredFlightsMaximum
@@ -222,9 +225,9 @@ struct SessionHandshakeTests {
             let preamble = HandshakePreamble(
                 pattern: .xk, offered: 1...1, chosen: 1, domain: domain.bundle.id,
                 topic: TopicID([UInt8](repeating: 3, count: 16))!)
-            bytes = FirstFlight.encode(
+            bytes = InitialHandshakePacket.encode(
                 preamble, message: Array(bytes[56..<104]),
-                key: FirstFlight.tagKey(staticKey: callee.staticKey.publicKey))
+                key: InitialHandshakePacket.authenticationTagKey(staticKey: callee.staticKey.publicKey))
         }
         pair.pump()
         #expect(!pair.ends[0].isEstablished && !pair.ends[1].isEstablished)
@@ -273,10 +276,12 @@ struct SessionHandshakeTests {
     func garbage() throws {
         for bytes in [Array("GET / HTTP/1.1".utf8), [0], Array("MESX".utf8), Array("MESH".utf8) + [7]] {
             #expect(throws: SessionError.malformedPreamble) {
-                try bytes.withUnsafeBytes { _ = try FirstFlight.totalByteCount(startingWith: $0) }
+                try bytes.withUnsafeBytes { _ = try InitialHandshakePacket.totalByteCount(startingWith: $0) }
             }
         }
-        let count = try Array("MES".utf8).withUnsafeBytes { try FirstFlight.totalByteCount(startingWith: $0) }
+        let count = try Array("MES".utf8).withUnsafeBytes {
+            try InitialHandshakePacket.totalByteCount(startingWith: $0)
+        }
         #expect(count == nil)
     }
 

@@ -67,13 +67,14 @@ struct SessionMutationTests {
         let samples: [ControlFrame] = [
             .open(StreamID(number: 3), clientOpen), .calls(.ports([1, 2])), .head(head),
             .verdicts(
-                PortVerdicts(
+                PortAccessDecisions(
                     head: head, decisionEpoch: 1,
                     ports: [
-                        PortVerdicts.Port(port: ServicePort(80, .tcp), verdict: .allow, rule: "accepts[0]")
+                        PortAccessDecisions.Port(
+                            port: ServicePort(80, .tcp), verdict: .allow, rule: "accepts[0]")
                     ])),
             .policy(.request(head, offset: 3)), .policy(.beacon([1, 2, 3])),
-            .policy(.part(PolicyPart(head: head, offset: 0, total: 4, bytes: [1, 2, 3, 4]))),
+            .policy(.part(PolicyChunk(head: head, offset: 0, total: 4, bytes: [1, 2, 3, 4]))),
             .reset(StreamID(number: 1), .policy), .goodbye(.shutdown),
         ]
         for sample in samples { sample.encode(into: &frames) }
@@ -140,14 +141,15 @@ struct SessionMutationTests {
             bytes[Int.random(in: 0..<bytes.count, using: &numbers)] ^= UInt8.random(
                 in: 1...255, using: &numbers)
             #expect(throws: SessionError.self) {
-                let parsed = try FirstFlight(parsing: bytes)
+                let parsed = try InitialHandshakePacket(parsing: bytes)
                 guard
                     parsed.hasValidTag(
-                        for: FirstFlight.tagKey(staticKey: callee.staticKey.publicKey))
+                        for: InitialHandshakePacket.authenticationTagKey(
+                            staticKey: callee.staticKey.publicKey))
                 else { throw SessionError.wrongPreambleTag }
             }
             #expect(throws: SessionError.self) {
-                try FirstFlight(parsing: Array(bytes.dropLast(1 + Int(numbers.next() % 100))))
+                try InitialHandshakePacket(parsing: Array(bytes.dropLast(1 + Int(numbers.next() % 100))))
             }
         }
     }

@@ -15,12 +15,12 @@ enum SessionProperties {
 
     /// Whatever is read is written as the same bytes, less the tag.
     @Sendable static func firstFlight(_ bytes: [UInt8]) {
-        guard let flight = try? FirstFlight(parsing: bytes) else { return }
+        guard let flight = try? InitialHandshakePacket(parsing: bytes) else { return }
         precondition(flight.preamble.offered.contains(flight.preamble.chosen))
         precondition(bytes.starts(with: flight.preamble.encoded + flight.message))
         let key = [UInt8](repeating: 1, count: 32)
-        let again = FirstFlight.encode(flight.preamble, message: flight.message, key: key)
-        precondition((try? FirstFlight(parsing: again))?.hasValidTag(for: key) == true)
+        let again = InitialHandshakePacket.encode(flight.preamble, message: flight.message, key: key)
+        precondition((try? InitialHandshakePacket(parsing: again))?.hasValidTag(for: key) == true)
     }
 
     @Sendable static func handshakePayload(_ bytes: [UInt8]) {
@@ -75,7 +75,7 @@ enum SessionProperties {
             guard let count = try session.nextMessageByteCount(bytes), count <= bytes.count else {
                 return nil
             }
-            return try session.receive(bytes.slice(0..<count), into: out, at: now)
+            return try session.receiveHandshakeMessageOrRecord(bytes.slice(0..<count), into: out, at: now)
         }
         return count != nil
     }
@@ -100,7 +100,7 @@ enum SessionProperties {
         let send = CipherState(key: SecretBytes(copying: [UInt8](repeating: 1, count: 32)))
         let receive = CipherState(key: SecretBytes(copying: [UInt8](repeating: 2, count: 32)))
         session.phase = .established
-        session.transport = NoiseTransport(
+        session.transport = NoiseTransportKeys(
             send: send, receive: receive, handshakeHash: [UInt8](repeating: 3, count: 32))
         session.own = credential
         session.peer = SessionPeer(
@@ -109,7 +109,7 @@ enum SessionProperties {
             handshakeHash: [UInt8](repeating: 3, count: 32), isInitiator: false)
         let permit = Authorizer(
             configuration: WorkloadConfiguration(workload: workload), gate: DecisionEpochCounter()
-        ).permit(for: .allow("a property"))
+        ).makeFlowPermit(for: .allow("a property"))
         for (number, isDatagram, permit) in [(1, false, permit), (3, true, permit), (5, false, nil)] {
             session.streams[UInt32(number)] = SessionStream(
                 id: StreamID(number: UInt32(number)), isDatagram: isDatagram, permit: permit)

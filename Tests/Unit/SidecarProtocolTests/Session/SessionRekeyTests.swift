@@ -78,9 +78,9 @@ struct SessionRekeyTests {
         #expect(pair.ends[0].peer?.certificate.serial == 99)
         #expect(pair.ends[1].peer?.certificate.serial == 98)
         // The lower key's first, then the other's, which begins again.
-        let lower = isKeyOrdered(
+        let lower = isKeyLexicographicallyLess(
             X25519KeyPair(secret: [UInt8](repeating: 50, count: 32)).publicKey,
-            before: X25519KeyPair(secret: [UInt8](repeating: 60, count: 32)).publicKey)
+            than: X25519KeyPair(secret: [UInt8](repeating: 60, count: 32)).publicKey)
         #expect(pair.renewals(lower ? 1 : 0).count == 2)
         #expect(pair.ends.map(\.handshakes) == [3, 3])
     }

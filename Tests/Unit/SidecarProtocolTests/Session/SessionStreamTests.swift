@@ -88,7 +88,7 @@ struct SessionStreamTests {
                 == .sent(taken: window, written: window + 5 * 25 + 0))
         #expect(pair.send([1], on: slow, from: 0) == .sent(taken: 0, written: 0))
         pair.pump()
-        #expect(pair.ends[1].session.unconsumedByteCount(on: slow) == window)
+        #expect(pair.ends[1].session.unconsumedReceivedByteCount(on: slow) == window)
         #expect(pair.send([7], on: quick, from: 0) == .sent(taken: 1, written: 0))
         pair.pump()
         #expect(pair.ends[1].payload[quick.number] == [7])
@@ -121,7 +121,7 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         // Replaces the handshake's round trip of zero by one of 10 ms.
         pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
-        pair.ends[1].session.queuePing(at: pair.now.monotonic)
+        pair.ends[1].session.queueTimedPing(at: pair.now.monotonic)
         pair.advance(.milliseconds(10))
         pair.pump()
         pair.ends[1].session.clocks.recordRekeyFinished(at: pair.now.monotonic)
@@ -245,7 +245,7 @@ struct SessionStreamTests {
         repeat {
             number = clocks.registerOutgoingPing(at: now)
             now = now + MonotonicTime.Duration(nanoseconds: nanoseconds)
-        } while clocks.recordPongAndCheckRepeat(number, at: now) && number < 100
+        } while clocks.recordPongAndCheckIfRemeasuring(number, at: now) && number < 100
         #expect(number == expected)
     }
 
@@ -286,7 +286,7 @@ struct SessionStreamTests {
         #expect(pair.controlFrames(1) == [.open(id, webOpen)])
         #expect(pair.ends[1].payload.isEmpty && pair.streamEnds(1).isEmpty)
         let permit = allowed()
-        let attached = pair.ends[1].session.attachPermit(to: id, permit: permit)
+        let attached = pair.ends[1].session.authorizeInboundStream(id, permit: permit)
         let held = try #require(attached)
         #expect(held.bytes == [1, 2, 3] + large[..<10_000] && held.hasEnded)
         #expect(permit.bytesReceived == 10_003)
@@ -333,7 +333,7 @@ struct SessionStreamTests {
         let id = pair.ends[0].session.openStream(webOpen, permit: allowed())!
         pair.pump()
         let gate = DecisionEpochCounter()
-        _ = pair.ends[1].session.attachPermit(to: id, permit: allowed(gate))
+        _ = pair.ends[1].session.authorizeInboundStream(id, permit: allowed(gate))
         gate.advanceEpoch()
         pair.send([1], on: id, from: 0)
         pair.pump()
@@ -353,7 +353,7 @@ struct SessionStreamTests {
         pair.pump()
         let permit = allowed()
         permit.revoke()
-        let attached = pair.ends[1].session.attachPermit(to: id, permit: permit)
+        let attached = pair.ends[1].session.authorizeInboundStream(id, permit: permit)
         #expect(attached == nil)
         pair.pump()
         #expect(pair.controlFrames(0) == [.reset(id, .policy)])
@@ -402,7 +402,7 @@ struct SessionStreamTests {
         }
         pair.pump()
         #expect(pair.ends[1].session.counters.datagramsDropped == 1)
-        let attached = pair.ends[1].session.attachPermit(to: id, permit: allowed())
+        let attached = pair.ends[1].session.authorizeInboundStream(id, permit: allowed())
         let held = try #require(attached)
         #expect(held.datagrams == (1...Limits.waitingDatagramsMaximum).map { [UInt8($0)] })
     }
@@ -436,23 +436,23 @@ struct SessionStreamTests {
         let pair = try SessionPair.established()
         let head = PolicyEpochAndHash(epoch: 7, hash: [UInt8](repeating: 4, count: 32))!
         let ports = (0..<Limits.statedPortsMaximum).map {
-            PortVerdicts.Port(
+            PortAccessDecisions.Port(
                 port: ServicePort(UInt16($0), $0 % 2 == 0 ? .tcp : .udp), verdict: .down,
                 rule: String(repeating: "r", count: Limits.ruleTextBytesMaximum))
         }
         let frames: [ControlFrame] = [
             .calls(.anyPort), .calls(.ports([80, 443])), .head(head), .bundle(7), .goodbye(.shutdown),
-            .verdicts(PortVerdicts(head: head, decisionEpoch: 3, ports: ports)),
+            .verdicts(PortAccessDecisions(head: head, decisionEpoch: 3, ports: ports)),
             .ask(.anyPort, 9), .ask(.ports([80, 443]), .max),
-            .verdicts(PortVerdicts(head: head, decisionEpoch: 3, ports: [], question: 9)),
+            .verdicts(PortAccessDecisions(head: head, decisionEpoch: 3, ports: [], question: 9)),
             .verdicts(
-                PortVerdicts(
+                PortAccessDecisions(
                     head: head, decisionEpoch: 3, ports: [], load: InstanceLoad(flows: 1, caller: 2),
                     question: .max)),
             .policy(.head(head)), .policy(.request(head, offset: 9)), .policy(.beacon([1, 2])),
             .policy(
                 .part(
-                    PolicyPart(
+                    PolicyChunk(
                         head: head, offset: 5, total: UInt32(Limits.policyBytesMaximum),
                         bytes: [UInt8](repeating: 1, count: Limits.policyPartBytesMaximum)))),
         ]
@@ -469,11 +469,11 @@ struct SessionStreamTests {
             .calls(.ports((0...UInt16(Limits.statedPortsMaximum)).map { $0 })))
         pair.ends[0].session.send(
             .verdicts(
-                PortVerdicts(
+                PortAccessDecisions(
                     head: PolicyEpochAndHash(epoch: 1, hash: [UInt8](repeating: 0, count: 32))!,
                     decisionEpoch: 1,
                     ports: [
-                        PortVerdicts.Port(
+                        PortAccessDecisions.Port(
                             port: ServicePort(1, .tcp), verdict: .allow,
                             rule: String(repeating: "é", count: Limits.ruleTextBytesMaximum))
                     ])))

@@ -421,7 +421,7 @@ extension PermitState {
             if let policy = old.policy { authorizer.setPolicy(policy) }
             copy.ends[index].core.authorizer = authorizer
             for (id, permit) in ends[index].permits {
-                let twin = authorizer.permit(for: .allow(""))
+                let twin = authorizer.makeFlowPermit(for: .allow(""))
                 if !permit.isValid { twin?.revoke() }
                 copy.ends[index].permits[id] = twin
                 copy.ends[index].core.flows[id]?.permit = twin

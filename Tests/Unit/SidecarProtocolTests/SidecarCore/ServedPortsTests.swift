@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct ServedPortsTests {
     private func served(
-        _ serves: [ServicePort], _ listeners: [ProgramListener], image: String = ""
+        _ serves: [ServicePort], _ listeners: [ProgramListeningSocket], image: String = ""
     ) throws -> [String] {
         var configuration = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "a"))
         configuration.image.name = image
@@ -18,14 +18,14 @@ import Testing
         return read.servedPorts(of: listeners).map(\.description)
     }
 
-    private let open = ProgramListener(ServicePort(8086, .tcp), isLocal: false)
-    private let local = ProgramListener(ServicePort(8088, .tcp), isLocal: true)
-    private let localDatagrams = ProgramListener(ServicePort(161, .udp), isLocal: true)
+    private let open = ProgramListeningSocket(ServicePort(8086, .tcp), isLocal: false)
+    private let local = ProgramListeningSocket(ServicePort(8088, .tcp), isLocal: true)
+    private let localDatagrams = ProgramListeningSocket(ServicePort(161, .udp), isLocal: true)
 
     @Test("without serves, TCP ports that others can reach")
     func found() throws {
         #expect(
-            try served([], [open, local, ProgramListener(ServicePort(53, .udp), isLocal: false)]) == [
+            try served([], [open, local, ProgramListeningSocket(ServicePort(53, .udp), isLocal: false)]) == [
                 "8086/tcp"
             ])
         #expect(try served([], [local]).isEmpty)
@@ -35,8 +35,8 @@ import Testing
     func any() throws {
         #expect(try served([.any], [open, local, localDatagrams]) == ["8086/tcp"])
         #expect(try served([.any], [local, localDatagrams]) == ["161/udp", "8088/tcp"])
-        let query = ProgramListener(ServicePort(32_768, .udp), isLocal: false)
-        let last = ProgramListener(ServicePort(32_767, .udp), isLocal: false)
+        let query = ProgramListeningSocket(ServicePort(32_768, .udp), isLocal: false)
+        let last = ProgramListeningSocket(ServicePort(32_767, .udp), isLocal: false)
         #expect(try served([.any], [local, query]) == ["8088/tcp", "32768/udp"])
         #expect(try served([.any], [local, last]) == ["32767/udp"])
         #expect(try served([.any, ServicePort(40_000, .udp)], [open]) == ["8086/tcp", "40000/udp"])
@@ -81,7 +81,9 @@ import Testing
         read.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [50_050])]
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read && read.contradictions().isEmpty)
         let datagrams = [49_999, 50_000, 50_100, 50_101, 8_000].map { ServicePort($0, .udp) }
-        let listeners = (datagrams + [ServicePort(8_001, .tcp)]).map { ProgramListener($0, isLocal: false) }
+        let listeners = (datagrams + [ServicePort(8_001, .tcp)]).map {
+            ProgramListeningSocket($0, isLocal: false)
+        }
         #expect(
             read.servedPorts(of: listeners + [open]).map(\.description) == [
                 "7000/tcp", "8001/tcp", "50000/udp", "50100/udp",

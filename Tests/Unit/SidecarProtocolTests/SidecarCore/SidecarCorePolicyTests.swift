@@ -130,7 +130,7 @@ import Testing
         var offset = 0
         while offset < policy.encoded.count {
             let end = min(offset + 16_384, policy.encoded.count)
-            let part = PolicyPart(
+            let part = PolicyChunk(
                 head: policy.head, offset: UInt32(offset), total: UInt32(policy.encoded.count),
                 bytes: Array(policy.encoded[offset..<end]))
             for case .readPolicy(let bytes, policy.head) in hand(.nodePolicy(.part(part))) { read = bytes }
@@ -243,16 +243,16 @@ import Testing
             subject: PolicyFixture.subject("client"), notAfter: script.start + .seconds(9),
             head: script.initialHead, hasAgreed: true, leaseEnd: now.monotonic + .seconds(30))
         #expect(
-            core.authorizer.mayAccept(peer, port: PermitScript.port, at: now).rule
+            core.authorizer.authorizeInboundFlow(from: peer, port: PermitScript.port, at: now).rule
                 == "policy 2 hasn't come yet")
         let bytes = policy.encoded
         core.handle(
             .nodePolicy(
                 .part(
-                    PolicyPart(head: policy.head, offset: 0, total: UInt32(bytes.count), bytes: bytes))),
+                    PolicyChunk(head: policy.head, offset: 0, total: UInt32(bytes.count), bytes: bytes))),
             at: now, effects: &effects)
         #expect(core.status.policy?.isBehind == false)
-        #expect(core.authorizer.mayAccept(peer, port: PermitScript.port, at: now).isAllowed)
+        #expect(core.authorizer.authorizeInboundFlow(from: peer, port: PermitScript.port, at: now).isAllowed)
         // Nothing older counts any more, whoever brings it.
         core.handle(
             .policy(try script.fixture.sign(script.fixture.document(epoch: 1)).encoded), at: now,

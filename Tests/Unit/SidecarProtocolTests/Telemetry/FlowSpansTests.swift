@@ -75,7 +75,7 @@ private struct Message {
 
 @Suite("Spans of flows")
 struct FlowSpansTests {
-    private let source = SpanEmitter(
+    private let source = SpanSourceInstance(
         workload: try! WorkloadName(namespace: "shop", name: "web"), version: "1.4",
         instance: InstanceID([UInt8](repeating: 9, count: 16))!)
 
@@ -96,7 +96,7 @@ struct FlowSpansTests {
     }
 
     private func spans(_ records: [FlowRecord]) throws -> [Message] {
-        let request = try #require(Message(FlowSpans.encodeExportRequest(records, from: source)))
+        let request = try #require(Message(FlowSpanEncoder.encodeExportRequest(records, from: source)))
         let resource = try #require(request.messages(1).first)
         #expect(
             resource.messages(1).first?.attributes(1) == [
@@ -156,7 +156,7 @@ struct FlowSpansTests {
         #expect(denied.first?.bytes(1) != [UInt8](repeating: 0, count: 16))
         var other = record(event: .denied, hasID: false)
         other.time = WallTime(milliseconds: 1)
-        #expect(FlowSpans.traceID(of: other, source: source) != denied.first?.bytes(1))
+        #expect(FlowSpanEncoder.traceID(of: other, source: source) != denied.first?.bytes(1))
         // A duration before the clock's beginning.
         #expect(try spans([other]).first?.number(7) == 0)
     }

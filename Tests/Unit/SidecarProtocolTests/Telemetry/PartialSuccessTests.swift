@@ -39,17 +39,17 @@ struct PartialSuccessTests {
             return queue
         }
         var partly = queue()
-        partly.handleReply(.taken, at: start, rejected: 2)
+        partly.handleExportOutcome(.taken, at: start, rejectedCount: 2)
         #expect(partly.sentCount == 3 && partly.droppedCount == 2)
         var busy = queue()
-        busy.handleReply(.later, at: start, wait: .seconds(25))
+        busy.handleExportOutcome(.later, at: start, retryAfter: .seconds(25))
         #expect(busy.deadline == start + .seconds(25))
         var shy = queue()
-        shy.handleReply(.later, at: start, wait: .seconds(25), jitter: 255)
+        shy.handleExportOutcome(.later, at: start, retryAfter: .seconds(25), jitter: 255)
         let pause = (shy.deadline ?? start) - start
         #expect(pause > .seconds(25) && pause < .seconds(32))
         var greedy = queue()
-        greedy.handleReply(.later, at: start, wait: .seconds(1_000_000))
+        greedy.handleExportOutcome(.later, at: start, retryAfter: .seconds(1_000_000))
         #expect(greedy.deadline == start + Limits.spanWaitMaximum)
     }
 }

@@ -36,7 +36,7 @@ struct SpanQueueTests {
         #expect(many.deadline == start)
         let full = many.takeNextBatch(at: start)
         #expect(full.count == Limits.spanBatchMaximum)
-        many.handleReply(.taken, at: start)
+        many.handleExportOutcome(.taken, at: start)
         #expect(many.sentCount == UInt64(Limits.spanBatchMaximum) && !many.isEmpty)
     }
 
@@ -47,7 +47,7 @@ struct SpanQueueTests {
         _ = queue.takeNextBatch(at: start)
         let isTaken = queue.append(record(), at: start)
         #expect(!isTaken && queue.droppedCount == 1)
-        queue.handleReply(.taken, at: start)
+        queue.handleExportOutcome(.taken, at: start)
         let fits = queue.append(record(), at: start)
         #expect(fits && queue.droppedCount == 1)
     }
@@ -61,12 +61,12 @@ struct SpanQueueTests {
             now = queue.deadline ?? now
             let batch = queue.takeNextBatch(at: now)
             #expect(batch.count == 2)
-            queue.handleReply(.later, at: now)
+            queue.handleExportOutcome(.later, at: now)
             spans.append(((queue.deadline ?? now) - now).milliseconds / 1000)
         }
         #expect(spans == [2, 4, 8, 16, 30, 30, 30, 30])
         _ = queue.takeNextBatch(at: queue.deadline ?? now)
-        queue.handleReply(.taken, at: now)
+        queue.handleExportOutcome(.taken, at: now)
         #expect(queue.isEmpty && queue.sentCount == 2 && queue.droppedCount == 0)
     }
 
@@ -74,7 +74,7 @@ struct SpanQueueTests {
     func refused() {
         var queue = queue(2)
         _ = queue.takeNextBatch(at: start, ignoringDeadline: true)
-        queue.handleReply(SpanQueue.outcome(forHTTPStatus: 400), at: start)
+        queue.handleExportOutcome(SpanQueue.outcome(forHTTPStatus: 400), at: start)
         #expect(queue.isEmpty && queue.droppedCount == 2)
         #expect([200, 202, 204].allSatisfy { SpanQueue.outcome(forHTTPStatus: $0) == .taken })
         #expect([429, 502, 503, 504].allSatisfy { SpanQueue.outcome(forHTTPStatus: $0) == .later })

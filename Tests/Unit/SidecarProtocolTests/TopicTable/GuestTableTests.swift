@@ -28,7 +28,8 @@ struct GuestTableTests {
 
     private func issuer(_ trust: TrustFixture, host: String = "pod") throws -> Certificate {
         try register().tokens[0].guestCertificateContents(
-            IssuerCertificateRequest(host: host, issuerKey: key.publicKey), to: trust.bundle.trustDomain,
+            for: IssuerCertificateRequest(host: host, issuerKey: key.publicKey),
+            domain: trust.bundle.trustDomain,
             serial: 1,
             at: now
         ).signed(by: trust.rootKeys)
@@ -51,7 +52,7 @@ struct GuestTableTests {
         #expect(try first.guestTokenID == register().tokens[0].id)
         #expect(try issuer(trust, host: first.hostName!).hostName == first.hostName)
         #expect(throws: JoinRefusal.notRenewable) {
-            try HostRegistry.Host(
+            try HostRegistry.RegisteredHost(
                 renewing: first.encoded, IssuerCertificateRequest(host: "a", issuerKey: key.publicKey),
                 trust.bundle,
                 isRevoked: false)
@@ -64,14 +65,15 @@ struct GuestTableTests {
         let request = IssuerCertificateRequest(host: "pod", issuerKey: key.publicKey)
         let (end, id, names) = (now + .seconds(1_000), full.tokens[5].id, try patterns("web"))
         #expect(throws: JoinRefusal.guestTokenExpired(end)) {
-            try full.tokens[0].guestCertificateContents(request, to: "a", serial: 1, at: end)
+            try full.tokens[0].guestCertificateContents(for: request, domain: "a", serial: 1, at: end)
         }
         #expect(throws: JoinRefusal.tooManyGuestTokens) {
             try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
         }
         full.cancelTokens { $0 == id }
         #expect(throws: JoinRefusal.guestTokenCancelled) {
-            try full.token(matchingProof: [5])?.guestCertificateContents(request, to: "a", serial: 1, at: now)
+            try full.token(matchingProof: [5])?.guestCertificateContents(
+                for: request, domain: "a", serial: 1, at: now)
         }
         try full.addToken(SHA256.hash([]), toRun: names, for: .seconds(9), bundle: [], at: now)
         #expect(full.token(matchingProof: [5]) == nil && full.token(matchingProof: []) != nil)

@@ -15,8 +15,8 @@ struct InternetSearchStatusTests {
     func places() throws {
         let day: Int64 = 86_400
         func meets(_ one: Int64, _ other: Int64) throws -> Bool {
-            let mine = try key(1).dhtRendezvousKeys(at: WallTime(seconds: one))
-            let theirs = try key(1).dhtRendezvousKeys(at: WallTime(seconds: other))
+            let mine = try key(1).dhtKeysForTodayAndAdjacentDay(at: WallTime(seconds: one))
+            let theirs = try key(1).dhtKeysForTodayAndAdjacentDay(at: WallTime(seconds: other))
             return [mine.today, mine.other].contains(theirs.today)
         }
         #expect(try meets(20_000 * day + 10, 20_000 * day + day - 10))

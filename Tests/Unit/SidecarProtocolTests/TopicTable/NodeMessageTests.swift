@@ -24,7 +24,7 @@ import Workloads
     ]
 
     static let number = CallbackID([UInt8](repeating: 4, count: 16))!
-    static let route = RoutedCallbackRequest(
+    static let route = ForwardedCallbackRequest(
         number: number, callee: TrustFixture.instance(5), issuerKeyID: [UInt8](repeating: 6, count: 16),
         sealed: [7])
     static let endpoint = Endpoint(IPAddress(v4: 1), 7400)
@@ -37,7 +37,7 @@ import Workloads
                 processID: 77, registrations: 1, subscriptions: 2, announcements: 3, tombstones: 4,
                 certificates: .max,
                 neighbours: 6, configurationProblem: "node.yaml:2: wrong")),
-        .policy(.part(PolicyPart(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2]))),
+        .policy(.part(PolicyChunk(head: PolicyFixture.head, offset: 1, total: 3, bytes: [1, 2]))),
         .policy(.beacon([1, 2])),
         .hosts([KnownHost(name: "b", issuerKeyID: [UInt8](repeating: 1, count: 16), at: TrustFixture.now)]),
         .reachable([Endpoint(IPAddress(v4: 1), 7400), Endpoint(IPAddress(high: 1, low: 2), 1)]),
@@ -47,7 +47,7 @@ import Workloads
         .reach(
             .relayMe(
                 [
-                    RelayedCallee(
+                    RelayedCalleeIdentifiers(
                         topic: topic, tagKey: [UInt8](repeating: 8, count: 32), instance: route.callee)
                 ], isAll: true)),
         .reach(.relays(true)), .reach(.waits(number, for: route.callee)),

@@ -99,7 +99,7 @@ extension [TopicTable.Effect] {
         }
     }
 
-    var persisted: [SavedInstanceRecord] {
-        (try? SavedInstanceRecord.decodeList(persistedBytes))?.memories ?? []
+    var persisted: [ExitedInstanceRecord] {
+        (try? ExitedInstanceRecord.decodeList(persistedBytes))?.memories ?? []
     }
 }

@@ -68,14 +68,14 @@ struct TopicTableMemoryTests {
             bytes += fixture.handle(.processEnded(client)).persistedBytes
         }
         #expect(
-            try SavedInstanceRecord.decodeList(bytes).memories.count == 2
-                && SavedInstanceRecord.decodeList(bytes).isWhole)
+            try ExitedInstanceRecord.decodeList(bytes).memories.count == 2
+                && ExitedInstanceRecord.decodeList(bytes).isWhole)
         for index in bytes.indices {
-            let cut = try SavedInstanceRecord.decodeList(Array(bytes[..<index]))
+            let cut = try ExitedInstanceRecord.decodeList(Array(bytes[..<index]))
             #expect(cut.memories.count == (index < bytes.count / 2 ? 0 : 1))
             var changed = bytes
             changed[index] ^= 0x41
-            _ = try? SavedInstanceRecord.decodeList(changed)
+            _ = try? ExitedInstanceRecord.decodeList(changed)
         }
     }
 
@@ -96,14 +96,14 @@ struct TopicTableMemoryTests {
         var capacity = NodeCapacity()
         capacity.instances = 41
         first = try TopicTableFixture(capacity: capacity)
-        let saved = try SavedInstanceRecord.decodeList(file)
+        let saved = try ExitedInstanceRecord.decodeList(file)
         #expect(saved.memories.count == 41 && saved.isWhole)
         first.handle(.saved(saved.memories))
         #expect(first.table.status.tombstones == 1)
         let client = first.connect(1)
         #expect(first.send(.register(try first.registration("db", seed: 2)), from: client).refusals == [])
         #expect(first.table.status.announcements == 1)
-        #expect(throws: CBORError.self) { try SavedInstanceRecord.decodeList(Array(file.dropLast())) }
+        #expect(throws: CBORError.self) { try ExitedInstanceRecord.decodeList(Array(file.dropLast())) }
     }
 
     /// As a loop of launches makes them: each another instance.

@@ -50,7 +50,7 @@ import Testing
             effects = fixture.send(
                 .policy(
                     .part(
-                        PolicyPart(
+                        PolicyChunk(
                             head: policy.head, offset: UInt32(start), total: UInt32(bytes.count),
                             bytes: Array(bytes[start..<end])))), from: client)
         }

@@ -10,8 +10,8 @@ struct ConnectionBench {
     let side: Side
     var port: UInt16 { side == .peer ? 80 : 443 }
     var address: IPv4Address { side == .peer ? SampleFrames.peer : SampleFrames.outside }
-    var flow: StackFlow {
-        StackFlow(.tcp, sourcePort: 40_000, destination: IPv4Endpoint(address, port))
+    var flow: StackFlowKey {
+        StackFlowKey(.tcp, sourcePort: 40_000, destination: IPv4Endpoint(address, port))
     }
 
     init(_ side: Side) throws {
@@ -50,7 +50,8 @@ struct ConnectionBench {
         return sample.tcp(port, 40_000, flags, sequence: sequence, acknowledgement: acknowledging, data: data)
     }
 
-    func stack(_ flags: TCPSegment.Flags, _ sequence: UInt32, acknowledging: UInt32) -> StackGate.FrameVerdict
+    func stack(_ flags: TCPSegment.Flags, _ sequence: UInt32, acknowledging: UInt32)
+        -> StackPacketFilter.FrameVerdict
     {
         gate.passes(back(flags, sequence, acknowledging: acknowledging))
     }

@@ -23,7 +23,7 @@ struct FragmentTests {
         return (frames, data)
     }
 
-    private func datagrams(_ effects: [StackGate.Effect]) -> [[UInt8]] {
+    private func datagrams(_ effects: [StackPacketFilter.PacketAction]) -> [[UInt8]] {
         effects.reports.compactMap { if case .datagram(_, let data) = $0 { data } else { nil } }
     }
 

@@ -8,9 +8,9 @@ struct StackGateClosingTests {
     private func queues(
         hasToWrite: Bool = false, unread: Int = 0, unacknowledged: Int = 0, received: UInt64 = 0
     )
-        -> SocketQueues
+        -> SocketQueueState
     {
-        var queues = SocketQueues(hasToWrite: hasToWrite)
+        var queues = SocketQueueState(hasToWrite: hasToWrite)
         (queues.unread, queues.unacknowledged, queues.received) = (unread, unacknowledged, received)
         return queues
     }
@@ -37,7 +37,7 @@ struct StackGateClosingTests {
         #expect(
             effects.first
                 == (side == .peer
-                    ? .report(.ended(StackConnectionID(number: 1), isClean: true))
+                    ? .report(.ended(UserSpaceStackConnectionID(number: 1), isClean: true))
                     : .closeInOrder(bench.flow)))
         #expect(bench.gate.gate.flowsUnderReview.isEmpty && bench.gate.gate.hasForwardedFIN(bench.flow))
     }
@@ -66,8 +66,8 @@ struct StackGateClosingTests {
         let bench = try ConnectionBench(.peer)
         bench.gate.gate.exchangesEnds = exchangesEnds
         _ = bench.gate.receive(bench.workload([.rst, .ack], 1001, acknowledging: 501))
-        let expected: [StackReport] =
-            exchangesEnds ? [.ended(StackConnectionID(number: 1), isClean: false)] : []
+        let expected: [UserSpaceStackReport] =
+            exchangesEnds ? [.ended(UserSpaceStackConnectionID(number: 1), isClean: false)] : []
         #expect(bench.gate.unregistered(bench.flow).reports == expected)
     }
 

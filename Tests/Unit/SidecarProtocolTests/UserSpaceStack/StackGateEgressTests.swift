@@ -8,7 +8,7 @@ import Workloads
 @Suite("The gate and egress")
 struct StackGateEgressTests {
     static let https = IPv4Endpoint(SampleFrames.outside, 443)
-    static let flow = StackFlow(.tcp, sourcePort: 40_000, destination: https)
+    static let flow = StackFlowKey(.tcp, sourcePort: 40_000, destination: https)
 
     private func out(_ flags: TCPSegment.Flags = .syn, sequence: UInt32 = 1000, data: [UInt8] = [])
         -> [UInt8]
@@ -191,7 +191,7 @@ struct StackGateEgressTests {
         let bench = GateBench(.veth)
         let endpoint = IPv4Endpoint(SampleFrames.outside, 123)
         #expect(bench.allow(endpoint, .udp, until: nil))
-        let flow = StackFlow(.udp, sourcePort: 4000, destination: endpoint)
+        let flow = StackFlowKey(.udp, sourcePort: 4000, destination: endpoint)
         #expect(bench.receive(SampleFrames(to: SampleFrames.outside).udp(4000, 123)).contains(.input(flow)))
         var reply = SampleFrames(to: SampleFrames.own)
         reply.source = SampleFrames.outside
@@ -275,7 +275,7 @@ struct StackGateEgressTests {
     @Test("attempts without end make one report a second of each kind")
     func refusalsAreCounted() {
         let bench = GateBench(.veth)
-        var reports: [EgressReport] = []
+        var reports: [EgressFlowReport] = []
         for _ in 0..<1000 { reports += bench.receive(out()).egress }
         #expect(reports.map(\.event) == [.refused(.notAllowed, attempts: 1)])
         bench.now = bench.now + Limits.stackRefusalTime
@@ -308,7 +308,7 @@ struct StackGateEgressTests {
         #expect(bench.gate.nextDeadline == bench.now + .seconds(10))
         #expect(bench.tick().isEmpty)
         bench.now = bench.now + .seconds(10)
-        var expected = StackCounters()
+        var expected = UserSpaceStackFrameCounters()
         expected.frames = 2
         expected.malformed = 2
         #expect(bench.tick() == [.report(.counters(expected))])

@@ -53,7 +53,7 @@ struct StackGateRangeTests {
         let bench = Self.bench((.outside, .allPorts), (try Self.network("93.0.0.0/8"), 443...443))
         let https = IPv4Endpoint(SampleFrames.outside, 443)
         #expect(bench.allow(https, .tcp, until: nil))
-        let flow = StackFlow(.tcp, sourcePort: 40_000, destination: https)
+        let flow = StackFlowKey(.tcp, sourcePort: 40_000, destination: https)
         #expect(bench.receive(SampleFrames(to: https.address).tcp(40_000, 443)).contains(.open(flow)))
         _ = bench.registered(flow)
         #expect(bench.revoke(https).isEmpty)
@@ -68,7 +68,7 @@ struct StackGateRangeTests {
         let bench = Self.bench()
         let range = EgressRange(.outside, .allPorts)
         #expect(bench.allow(range, until: bench.now + .seconds(1)))
-        let flow = StackFlow(
+        let flow = StackFlowKey(
             .tcp, sourcePort: 1, destination: IPv4Endpoint(SampleFrames.outside, 80))
         #expect(bench.receive(SampleFrames(to: SampleFrames.outside).tcp(1, 80)).reachesStack)
         _ = bench.registered(flow)

@@ -27,7 +27,7 @@ struct StackGateVirtualTests {
     func servedBeyondCap(count: Int) throws {
         let bench = GateBench(flowsMaximum: 2)
         bench.gate.preauthorizeConnections(to: Self.peerFlow.destination)
-        var last: [StackGate.Effect] = []
+        var last: [StackPacketFilter.PacketAction] = []
         for index in 0..<count { last = bench.receive(SampleFrames().tcp(40_000 + UInt16(index))) }
         #expect(last.reachesStack == (count == 2))
         #expect((last.frames.first?.tcp?.flags.contains(.rst) == true) == (count == 3))
@@ -45,7 +45,7 @@ struct StackGateVirtualTests {
         #expect((bench.question(SampleFrames().tcp()) != nil) == (beyond == 1))
     }
 
-    static let peerFlow = StackFlow(
+    static let peerFlow = StackFlowKey(
         .tcp, sourcePort: 40_000, destination: IPv4Endpoint(SampleFrames.peer, 80))
 
     @Test("a connection is held until the sidecar says open, then forwarded and let in")
@@ -144,7 +144,7 @@ struct StackGateVirtualTests {
         let id = try #require(bench.question(SampleFrames().tcp(1)))
         _ = bench.answer(id, .open)
         _ = bench.registered(
-            StackFlow(.udp, sourcePort: 9, destination: IPv4Endpoint(SampleFrames.outside, 9)))
+            StackFlowKey(.udp, sourcePort: 9, destination: IPv4Endpoint(SampleFrames.outside, 9)))
         #expect(bench.question(SampleFrames().tcp(2)) != nil)
         #expect(bench.receive(SampleFrames().tcp(3)).frames.count == 1)
         _ = bench.unregistered(nil)

@@ -11,26 +11,28 @@ struct StackMessageTests {
         source: IPv4Endpoint(IPv4Address(198, 18, 5, 6), 40_000),
         destination: IPv4Endpoint(IPv4Address(198, 18, 7, 8), 80))
 
-    static var reports: [StackReport] {
-        var counters = StackCounters()
+    static var reports: [UserSpaceStackReport] {
+        var counters = UserSpaceStackFrameCounters()
         counters.frames = 1
         counters.unreported = .max
         return [
-            .backlog(connections: 1, bytes: .max), .ended(StackConnectionID(number: 3), isClean: true),
-            .ended(StackConnectionID(number: 3), isClean: false), .ready, .settled,
-            .question(StackConnectionID(number: 1), tuple),
-            .flow(StackConnectionID(number: .max), tuple),
+            .backlog(connections: 1, bytes: .max),
+            .ended(UserSpaceStackConnectionID(number: 3), isClean: true),
+            .ended(UserSpaceStackConnectionID(number: 3), isClean: false), .ready, .settled,
+            .question(UserSpaceStackConnectionID(number: 1), tuple),
+            .flow(UserSpaceStackConnectionID(number: .max), tuple),
             .datagram(tuple, []), .datagram(tuple, [1, 2, 3]), .counters(counters),
-            .egress(EgressReport(.tcp, tuple, .opened)),
-            .egress(EgressReport(.udp, tuple, .refused(.limit, attempts: .max))),
+            .egress(EgressFlowReport(.tcp, tuple, .opened)),
+            .egress(EgressFlowReport(.udp, tuple, .refused(.limit, attempts: .max))),
             .egress(
-                EgressReport(.tcp, tuple, .closed(.revoked, sent: 1, received: .max, milliseconds: 3))),
+                EgressFlowReport(.tcp, tuple, .closed(.revoked, sent: 1, received: .max, milliseconds: 3))),
         ]
     }
 
-    static var commands: [StackCommand] {
+    static var commands: [UserSpaceStackCommand] {
         [
-            .answer(StackConnectionID(number: 7), .open), .answer(StackConnectionID(number: 7), .wait),
+            .answer(UserSpaceStackConnectionID(number: 7), .open),
+            .answer(UserSpaceStackConnectionID(number: 7), .wait),
             .exchangeEnds, .abandon, .finish(tuple), .resetAfterData(tuple),
             .settle, .disown(tuple), .serve(tuple.destination), .withdraw(tuple.destination),
             .datagram(tuple, [9]), .unreachable(tuple), .reset(tuple),
@@ -45,42 +47,50 @@ struct StackMessageTests {
 
     @Test("reports and commands survive their encoding, within the limit")
     func roundTrip() throws {
-        for report in Self.reports { #expect(try StackReport(report.encoded()[...]) == report) }
-        for command in Self.commands { #expect(try StackCommand(command.encoded()[...]) == command) }
-        let largest = StackReport.datagram(
+        for report in Self.reports { #expect(try UserSpaceStackReport(report.encoded()[...]) == report) }
+        for command in Self.commands { #expect(try UserSpaceStackCommand(command.encoded()[...]) == command) }
+        let largest = UserSpaceStackReport.datagram(
             Self.tuple, Array(repeating: 1, count: Limits.datagramBytesMaximum))
-        #expect(try StackReport(largest.encoded()[...]) == largest)
+        #expect(try UserSpaceStackReport(largest.encoded()[...]) == largest)
         #expect(largest.encoded().count <= Limits.stackMessageBytesMaximum)
     }
 
     @Test("a datagram longer than UDP carries is refused")
     func datagramIsBounded() {
         let bytes = Array(repeating: UInt8(1), count: Limits.datagramBytesMaximum + 1)
-        #expect(throws: StackMessageError.malformed(kind: 4)) {
-            try StackReport(StackReport.datagram(Self.tuple, bytes).encoded()[...])
+        #expect(throws: UserSpaceStackMessageError.malformed(kind: 4)) {
+            try UserSpaceStackReport(UserSpaceStackReport.datagram(Self.tuple, bytes).encoded()[...])
         }
-        #expect(throws: StackMessageError.malformed(kind: 4)) {
-            try StackCommand(StackCommand.datagram(Self.tuple, bytes).encoded()[...])
+        #expect(throws: UserSpaceStackMessageError.malformed(kind: 4)) {
+            try UserSpaceStackCommand(UserSpaceStackCommand.datagram(Self.tuple, bytes).encoded()[...])
         }
     }
 
     @Test("another version, a missing or an added byte, and the other direction's kinds are refused")
     func flaws() {
-        #expect(throws: StackMessageError.empty) { try StackReport([1]) }
-        #expect(throws: StackMessageError.version(2)) { try StackReport([2, 1]) }
+        #expect(throws: UserSpaceStackMessageError.empty) { try UserSpaceStackReport([1]) }
+        #expect(throws: UserSpaceStackMessageError.version(2)) { try UserSpaceStackReport([2, 1]) }
         for report in Self.reports {
             let bytes = report.encoded()
             if case .datagram = report { continue }
-            #expect(throws: StackMessageError.self) { try StackReport(bytes.dropLast()) }
-            #expect(throws: StackMessageError.malformed(kind: bytes[1])) { try StackReport(bytes + [0]) }
-            #expect(throws: StackMessageError.malformed(kind: bytes[1])) { try StackCommand(bytes[...]) }
+            #expect(throws: UserSpaceStackMessageError.self) { try UserSpaceStackReport(bytes.dropLast()) }
+            #expect(throws: UserSpaceStackMessageError.malformed(kind: bytes[1])) {
+                try UserSpaceStackReport(bytes + [0])
+            }
+            #expect(throws: UserSpaceStackMessageError.malformed(kind: bytes[1])) {
+                try UserSpaceStackCommand(bytes[...])
+            }
         }
         for command in Self.commands {
             let bytes = command.encoded()
             if case .datagram = command { continue }
-            #expect(throws: StackMessageError.self) { try StackCommand(bytes.dropLast()) }
-            #expect(throws: StackMessageError.malformed(kind: bytes[1])) { try StackCommand(bytes + [0]) }
-            #expect(throws: StackMessageError.malformed(kind: bytes[1])) { try StackReport(bytes[...]) }
+            #expect(throws: UserSpaceStackMessageError.self) { try UserSpaceStackCommand(bytes.dropLast()) }
+            #expect(throws: UserSpaceStackMessageError.malformed(kind: bytes[1])) {
+                try UserSpaceStackCommand(bytes + [0])
+            }
+            #expect(throws: UserSpaceStackMessageError.malformed(kind: bytes[1])) {
+                try UserSpaceStackReport(bytes[...])
+            }
         }
     }
 
@@ -90,8 +100,8 @@ struct StackMessageTests {
         let samples = Self.reports.map { $0.encoded() } + Self.commands.map { $0.encoded() }
         for round in 0..<30_000 {
             let bytes = numbers.mutated(samples[round % samples.count])
-            if let report = try? StackReport(bytes[...]) { #expect(report.encoded() == bytes) }
-            if let command = try? StackCommand(bytes[...]) { #expect(command.encoded() == bytes) }
+            if let report = try? UserSpaceStackReport(bytes[...]) { #expect(report.encoded() == bytes) }
+            if let command = try? UserSpaceStackCommand(bytes[...]) { #expect(command.encoded() == bytes) }
         }
     }
 }

@@ -1,0 +1,115 @@
+// The routes by which the sidecar can reach a port of the workload, in the order in which they are tried.
+
+import Identity
+import Primitives
+import Workloads
+
+/// A way to reach the workload: a network namespace, the source address that the workload will see, and an address that it may
+/// listen on.
+struct WorkloadDialRoute {
+    var kind: SocketKind
+    var source: Endpoint
+    var destination: Endpoint
+    /// Whether the workload's network may not support this route, in which case the next route is tried.
+    var isOptional = false
+
+    /// The source endpoint for datagrams. In the workload's own namespace, the source port must differ from the destination port,
+    /// or the program couldn't bind that port.
+    var datagramSource: Endpoint {
+        kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
+    }
+
+    /// Returns a route from the peer's virtual IP, in the mesh-side namespace, to the workload's own address.
+    static func viaMeshNamespace(to address: IPAddress, from source: Endpoint, port: UInt16)
+        -> WorkloadDialRoute
+    {
+        makeRoute(in: .mesh, from: source, to: address, port: port)
+    }
+
+    /// Returns a route within the workload's namespace, from a local address that represents the peer.
+    static func viaWorkloadNamespace(to address: IPAddress, from source: Endpoint, port: UInt16)
+        -> WorkloadDialRoute
+    {
+        makeRoute(in: .workload, from: source, to: address, port: port)
+    }
+
+    private static func makeRoute(
+        in location: SocketKind.TargetNamespace, from source: Endpoint, to address: IPAddress, port: UInt16
+    ) -> WorkloadDialRoute {
+        WorkloadDialRoute(
+            kind: SocketKind(location: location, use: .streams, isIPv6: address.isV6), source: source,
+            destination: Endpoint(address, port))
+    }
+}
+
+struct WorkloadDialRoutes {
+    /// The primary routes: to the workload's own address, then to 127.0.0.1 for programs that listen only there.
+    var first: [WorkloadDialRoute]
+    /// Returns the fallback routes, for programs that listen only on IPv6. They are computed lazily, because nearly every program
+    /// accepts one of `first`.
+    var rest: () -> [WorkloadDialRoute] = { [] }
+
+    /// The virtual IP at which the workload reaches the calling peer, with that peer's source port. Nil for an outside client,
+    /// and if the workload has no address of its own.
+    var caller: Endpoint?
+
+    init(_ first: [WorkloadDialRoute]) { self.first = first }
+
+    /// Creates the routes to a `--beside` program, which shares the sidecar's network namespace.
+    init(beside port: UInt16, from source: IPAddress) {
+        first = [
+            .viaWorkloadNamespace(
+                to: IPAddress(v4: 0x7F00_0001),
+                from: Endpoint(StandaloneSidecarMode.loopbackSourceAddress(forVIP: source), 0), port: port
+            )
+        ]
+        rest = {
+            var route: WorkloadDialRoute = .viaWorkloadNamespace(
+                to: .loopbackV6, from: Endpoint(.loopbackV6, 0), port: port)
+            // The route is optional, because many containers have no IPv6.
+            route.isOptional = true
+            return [route]
+        }
+    }
+
+    /// Creates the routes to the workload's `port`.
+    ///
+    /// - Parameters:
+    ///   - own: the workload's address, or nil before its first certificate.
+    ///   - source: the caller's virtual IP and port.
+    ///   - localSource: the caller's alias in the upper ("local") half of the virtual address range. This is the source for the
+    ///     route to 127.0.0.1, and for all routes with `slirp`.
+    ///   - ipv6: returns the IPv6 equivalent of an address, or nil without IPv6.
+    init(
+        to port: UInt16, own: IPAddress?, from source: Endpoint, or localSource: Endpoint, isVeth: Bool,
+        ipv6: @escaping (IPAddress) -> IPAddress?
+    ) {
+        let loopback = WorkloadDialRoute.viaWorkloadNamespace(
+            to: IPAddress(v4: 0x7F00_0001), from: localSource, port: port)
+        guard let own else {
+            first = [loopback]
+            return
+        }
+        let usual: WorkloadDialRoute =
+            isVeth
+            ? .viaMeshNamespace(to: own, from: source, port: port)
+            : .viaWorkloadNamespace(to: own, from: localSource, port: port)
+        first = [usual, loopback]
+        caller = source
+        rest = {
+            guard let own = ipv6(own), let from = ipv6(source.address),
+                let localFrom = ipv6(localSource.address)
+            else { return [] }
+            return [
+                .viaMeshNamespace(to: own, from: Endpoint(from, source.port), port: port),
+                .viaWorkloadNamespace(
+                    to: .loopbackV6, from: Endpoint(localFrom, localSource.port), port: port),
+            ]
+        }
+    }
+}
+
+extension IPAddress {
+    /// ::1
+    static let loopbackV6 = IPAddress(high: 0, low: 1)
+}

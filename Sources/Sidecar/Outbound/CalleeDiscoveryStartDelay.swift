@@ -1,0 +1,52 @@
+import NIOCore
+import Primitives
+import SidecarLogic
+import Workloads
+
+/// Delays the program's start until the ports of the workloads that it calls are known.
+final class CalleeDiscoveryStartDelay {
+    private let driver: SidecarDriver
+    /// The time at which the wait for callees began. The sidecar was otherwise ready by then.
+    private var waitingSince: NIODeadline?
+    private var deadlineTimer: Scheduled<Void>?
+
+    init(_ driver: SidecarDriver) { self.driver = driver }
+
+    /// Returns whether the program's start must still be delayed, and arms the timeout if so. A program may connect immediately
+    /// to an address saved by an earlier run, but a running callee needs a few milliseconds to report its ports.
+    func shouldDelayStart() -> Bool {
+        guard driver.launch.incarnation == 1 else { return false }
+        let since = waitingSince ?? .now()
+        waitingSince = since
+        let timeout =
+            switch max(driver.core.calleeDiscovery, driver.core.subscriberDiscovery) {
+            case .complete: MonotonicTime.Duration.seconds(0)
+            case .unannounced: Limits.calleeAnnouncementTimeout
+            case .meeting: Limits.calleeMeetingTimeout
+            }
+        let deadline = since + .nanoseconds(Int64(timeout.nanoseconds))
+        deadlineTimer?.cancel()
+        deadlineTimer = nil
+        guard .now() < deadline else { return false }
+        let bound = NIOLoopBound(self, eventLoop: driver.loop)
+        deadlineTimer = driver.loop.scheduleTask(deadline: deadline) {
+            bound.value.driver.reportReadyIfStartupComplete()
+        }
+        return true
+    }
+
+    /// Reevaluates readiness. Called after each input, because any input may end the wait.
+    func recheckSidecarReadiness() {
+        guard driver.stage == .starting, let timer = deadlineTimer else { return }
+        timer.cancel()
+        deadlineTimer = nil
+        driver.loop.assumeIsolated().execute { self.driver.reportReadyIfStartupComplete() }
+    }
+}
+
+extension Limits {
+    /// How long a program's start waits for its callees to be announced. `calleeMeetingTimeout` is the wait for sessions with
+    /// announced callees.
+    static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
+    static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
+}

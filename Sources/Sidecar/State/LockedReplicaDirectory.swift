@@ -1,0 +1,46 @@
+import Glibc
+import Primitives
+import ReplicatedState
+import StateFiles
+import SystemIO
+import Transport
+
+/// A replica's slot on this host: a subdirectory of the workload's data directory, locked until this process exits. Each
+/// additional replica of the workload takes the next slot.
+///
+/// `@unchecked Sendable`: the directory is handed from one thread to another together with the slot.
+struct LockedReplicaDirectory: @unchecked Sendable {
+    let number: UInt32
+    let directory: StateDirectory
+    /// The replica's name among the other replicas: 16 random bytes, generated when the directory is created.
+    let name: [UInt8]
+
+    /// Locks and returns the first slot that no other process holds.
+    static func lockFirstFreeDirectory(in parent: String) throws(SystemError) -> LockedReplicaDirectory {
+        for number in 0..<UInt32(Limits.stateSlotsMaximum) {
+            let directory: StateDirectory
+            do { directory = try StateDirectory(path: "\(parent)/slot-\(number)") } catch {
+                if error.isInUse { continue }
+                let isClosed = [EACCES, EPERM].contains(error.code)
+                let fix =
+                    isClosed ? " (chown the directory to the launching user, or change MESH_STATE_DIR)" : ""
+                throw SystemError("cannot save the state\(fix): \(error.stage)", code: error.code)
+            }
+            do {
+                return LockedReplicaDirectory(
+                    number: number, directory: directory, name: try directory.replicaName())
+            } catch {
+                throw SystemError(
+                    "cannot determine the name of this state store replica: \(error.detail)", code: EIO)
+            }
+        }
+        throw SystemError(
+            "all \(Limits.stateSlotsMaximum) data directories in \(parent) are held by running replicas",
+            code: EBUSY)
+    }
+}
+
+extension Limits {
+    /// The maximum number of replicas of one workload on one host.
+    static let stateSlotsMaximum = 16
+}

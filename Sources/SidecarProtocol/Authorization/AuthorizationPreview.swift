@@ -1,0 +1,143 @@
+// A dry run of both sidecars' authorization of a flow. `mesh explain` fetches the inputs from the sidecars, and runs the same
+// code as they do.
+
+import Identity
+import Primitives
+import Workloads
+
+package enum AuthorizationPreview {
+    /// A dummy trust domain ID for previews without a policy. Any ID works, because the policy version derived from this ID is
+    /// only compared with itself.
+    private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
+
+    /// The inputs of a sidecar's decisions, as it reports them.
+    package struct SidecarInputs {
+        @Boxed package var configuration: WorkloadConfiguration
+        /// The sidecar's certificate expiry and policy head, or nil if it has no certificate yet.
+        package var standing: (notAfter: WallTime, head: PolicyEpochAndHash)?
+        /// The workload as its certificate describes it; nil if only its name is known.
+        package var subject: PolicySubject?
+        /// The compiled policy that `standing.head` identifies, if there is one.
+        @Boxed package var policy: CompiledPolicy?
+
+        package init(
+            configuration: WorkloadConfiguration, standing: (notAfter: WallTime, head: PolicyEpochAndHash)?,
+            subject: PolicySubject? = nil, policy: CompiledPolicy? = nil
+        ) {
+            self.configuration = configuration
+            self.standing = standing
+            self.subject = subject
+            self.policy = policy
+        }
+
+        fileprivate var effectiveSubject: PolicySubject { subject ?? PolicySubject(configuration.workload) }
+
+        fileprivate func authorizer(at now: Now) -> Authorizer {
+            var authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
+            if let standing {
+                // Without the policy itself, only the configurations are evaluated, because a policy head contains no rules.
+                let head = policy?.head ?? .initial(of: AuthorizationPreview.nowhere)
+                authorizer.setOwnCertificateState(
+                    Authorizer.OwnCertificateInfo(
+                        notAfter: standing.notAfter, head: head, subject: effectiveSubject,
+                        domain: AuthorizationPreview.nowhere))
+            }
+            if let policy {
+                var inForce = ActivePolicySet(policy, at: now)
+                // Assume that the policy is fresh. The running sidecars check that freshness beacons arrive; this preview doesn't.
+                inForce.freshUntil = now.monotonic + .seconds(1)
+                authorizer.setPolicy(inForce)
+            }
+            return authorizer
+        }
+
+        /// Returns this sidecar as `other` would see it, assuming that this sidecar has just reported its policy head (epoch and hash).
+        fileprivate func asAuthorizerPeer(seenBy other: SidecarInputs, at now: Now) -> Authorizer.Peer {
+            Authorizer.Peer(
+                subject: effectiveSubject,
+                notAfter: (standing?.notAfter ?? now.wall) + Limits.peerClockSkew, head: standing?.head,
+                statedAt: now.monotonic, hasAgreed: standing?.head == other.standing?.head,
+                leaseEnd: now.monotonic + .seconds(1))
+        }
+    }
+
+    /// Returns the decision of the caller's sidecar. If the callee is unknown, only the caller's `calls` is checked.
+    package static func callerSidecarDecision(
+        callerInputs own: SidecarInputs, callee target: WorkloadName, calleeInputs callee: SidecarInputs?,
+        port: ServicePort,
+        at now: Now
+    ) -> Decision {
+        guard let callee else {
+            return own.authorizer(at: now).authorizeOutboundByConfig(to: target, port: port.port)
+        }
+        return own.authorizer(at: now).authorizeOutboundFlow(
+            to: callee.asAuthorizerPeer(seenBy: own, at: now), port: port,
+            isInspected: callee.configuration.isHTTP(port),
+            at: now
+        )
+    }
+
+    /// Returns the decision of the callee's sidecar. If the caller is unknown, only the callee's `serves` and `accepts` are checked.
+    package static func calleeSidecarDecision(
+        calleeInputs own: SidecarInputs, caller source: WorkloadName, callerInputs caller: SidecarInputs?,
+        port: ServicePort, at now: Now
+    ) -> Decision {
+        guard let caller else {
+            return own.authorizer(at: now).authorizeInboundByConfig(from: source, port: port)
+        }
+        return own.authorizer(at: now).authorizeInboundFlow(
+            from: caller.asAuthorizerPeer(seenBy: own, at: now), port: port, at: now)
+    }
+
+    /// The requests that a caller may send to an HTTP port.
+    package static func allowedHTTPRequests(
+        calleeInputs own: SidecarInputs, from caller: PolicySubject, isMarkedOutside: Bool = false,
+        port: ServicePort,
+        at now: Now
+    )
+        -> HTTPRequestPermissions
+    {
+        own.authorizer(at: now).requestPermissions(
+            for: caller, isMarkedOutside: isMarkedOutside, port: port, at: now)
+    }
+
+    /// Decides whether outside clients may connect through the `publish` entry at `index`.
+    package static func outsideClientDecision(
+        inputs own: SidecarInputs, publishEntryIndex index: Int, at now: Now
+    )
+        -> Decision
+    {
+        own.authorizer(at: now).outsideClientDecision(
+            for: own.configuration.publish[index], entryIndex: index, at: now)
+    }
+
+    /// Returns one end's decision on a pub/sub channel. If the other end is unknown, only `publishes` or `subscribes` is checked.
+    package static func pubSubChannelDecision(
+        channel name: String, ownInputs own: SidecarInputs, isPublisher: Bool, peer other: WorkloadName,
+        peerInputs end: SidecarInputs?,
+        at now: Now
+    ) -> Decision {
+        let authorizer = own.authorizer(at: now)
+        let channel = Array(name.utf8)
+        guard let end else {
+            return authorizer.channelDecisionFromConfig(channel, isPublisher: isPublisher, with: other)
+        }
+        let peer = end.asAuthorizerPeer(seenBy: own, at: now)
+        return isPublisher
+            ? authorizer.authorizePublishing(onChannel: channel, to: peer, at: now)
+            : authorizer.authorizeReceiving(onChannel: channel, from: peer, at: now)
+    }
+
+    /// Decides whether a workload may connect to `host`, a name or an address outside the mesh.
+    ///
+    /// - Parameter scope: the address's scope relative to the workload's host.
+    package static func egressDecision(
+        for configuration: WorkloadConfiguration, host: String, port: UInt16, addressScope scope: AddressScope
+    ) -> Decision {
+        if NetworkAddressSyntax.isIPv6(host) {
+            return .deny(RefusalAdvice.noEgress + " can allow it: only IPv4 leaves the mesh")
+        }
+        let line = EgressPolicy(configuration).egressEntry(allowing: host, port: port, addressScope: scope)
+        return line.map { .allow("egress \($0.spelling)") } ?? .deny(RefusalAdvice.noEgress)
+    }
+}

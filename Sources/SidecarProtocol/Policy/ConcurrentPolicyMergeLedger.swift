@@ -1,0 +1,188 @@
+// Lossless merging of policies that were signed concurrently, on hosts that couldn't communicate.
+//
+// Theory of operation
+//
+//   An entry (a lock or a revocation) can be added, withdrawn and added again. A policy's ledger counts these changes, in
+//   `turns`. The greater count shows which of two policies has the entry's later state, and an odd count means that the entry is
+//   active. An entry that was never withdrawn needs no count. Merging takes the greater count of each entry, so the order of
+//   merges doesn't matter.
+//
+//   The mode, rules, splits and other settings of a policy file are merged as a unit: the settings that were signed last win.
+//
+//   A release without ledger support copies the ledger unchanged into the next policy. The ledger's epoch (version number) then
+//   differs from the policy's. Such a policy simply replaces the earlier policies.
+
+import Identity
+import Primitives
+
+package struct ConcurrentPolicyMergeLedger: Hashable, Sendable {
+    package struct EntryChangeCount: Hashable, Sendable {
+        package var count: UInt64
+        /// For a lock, the time at which it expires and its change count is discarded. Nil for a revocation.
+        package var until: WallTime?
+    }
+
+    /// The epoch of the policy that the ledger was written for.
+    package var epoch: UInt64
+    /// When the current rules were signed.
+    package var rulesSince: WallTime
+    /// The change counts of locks and revocations that have ever been withdrawn, keyed by `PolicyDocument.mergeLedgerKey(of:)`.
+    package var turns: [[UInt8]: EntryChangeCount] = [:]
+
+    package init(epoch: UInt64, rulesSince: WallTime) {
+        self.epoch = epoch
+        self.rulesSince = rulesSince
+    }
+}
+
+extension PolicyDocument {
+    /// Whether the policy has an up-to-date merge ledger, which shows that its signer's release supports ledgers.
+    package var hasLedger: Bool { ledger?.epoch == epoch }
+
+    package var rulesSince: WallTime { ledger?.rulesSince ?? issuedAt }
+
+    /// Returns a revocation's ledger ID. It depends only on the subject, so revocations that differ in their reason are the same entry.
+    private static func mergeLedgerKey(for revocation: PolicyRevocation) -> [UInt8] {
+        Array(SHA256.hash(Array("revocation \(revocation.subject)".utf8)).prefix(16))
+    }
+
+    private static func mergeLedgerKey(for lock: PolicyLock) -> [UInt8] {
+        Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
+    }
+
+    /// How often each lock and revocation has been added or withdrawn, by ledger ID. Covers the ledger's entries and the policy's
+    /// current locks and revocations.
+    private var changeCounts: [[UInt8]: ConcurrentPolicyMergeLedger.EntryChangeCount] {
+        var turns = ledger?.turns ?? [:]
+        var named: Set<[UInt8]> = []
+        func markLockOrRevocationActive(_ id: [UInt8], until: WallTime?) {
+            named.insert(id)
+            let count = turns[id]?.count ?? 0
+            turns[id] = ConcurrentPolicyMergeLedger.EntryChangeCount(count: count | 1, until: until)
+        }
+        for revocation in revocations {
+            markLockOrRevocationActive(PolicyDocument.mergeLedgerKey(for: revocation), until: nil)
+        }
+        for lock in locks {
+            markLockOrRevocationActive(PolicyDocument.mergeLedgerKey(for: lock), until: lock.until)
+        }
+        for (id, known) in turns where known.count % 2 == 1 && !named.contains(id) {
+            turns[id]?.count = known.count + 1
+        }
+        return turns
+    }
+
+    /// Whether both policies agree in everything that a policy file sets.
+    package func hasSameRules(as other: PolicyDocument) -> Bool {
+        mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
+            && rules == other.rules && channelRules == other.channelRules
+            && requestRules == other.requestRules && splits == other.splits
+            && freshnessKeys == other.freshnessKeys
+    }
+
+    /// Returns whether this policy can replace `earlier` without losing any of its changes.
+    func canReplaceWithoutLosingChanges(of earlier: SignedPolicy) -> Bool {
+        if settles.contains(earlier.head) { return true }
+        let document = earlier.document
+        guard rulesSince > document.rulesSince || hasSameRules(as: document) else { return false }
+        let known = changeCounts
+        return document.changeCounts.allSatisfy { id, turns in
+            (turns.until ?? .latest) <= issuedAt || (known[id]?.count ?? 0) >= turns.count
+        }
+    }
+
+    /// Merges policies into one with all active locks and revocations and the most recently signed rules. Returns nil if there is
+    /// no valid policy.
+    package static func mergeConcurrentPolicies(_ policies: [SignedPolicy]) -> PolicyDocument? {
+        let ordered = policies.validPolicies.sorted { left, right in
+            let one = left.document
+            let other = right.document
+            guard one.rulesSince == other.rulesSince else { return one.rulesSince > other.rulesSince }
+            guard one.epoch == other.epoch else { return one.epoch > other.epoch }
+            return right.head.hash.lexicographicallyPrecedes(left.head.hash)
+        }
+        guard var joined = ordered.first?.document else { return nil }
+        guard ordered.count > 1 else { return joined }
+        var turns: [[UInt8]: ConcurrentPolicyMergeLedger.EntryChangeCount] = [:]
+        for policy in ordered {
+            turns.merge(policy.document.changeCounts) { $0.count >= $1.count ? $0 : $1 }
+        }
+        joined.revocations = []
+        joined.locks = []
+        var named: Set<[UInt8]> = []
+        func takeEntryIfActiveAndUnseen(_ id: [UInt8]) -> Bool {
+            (turns[id]?.count ?? 0) % 2 == 1 && named.insert(id).inserted
+        }
+        for document in ordered.map(\.document) {
+            joined.revocations += document.revocations.filter {
+                takeEntryIfActiveAndUnseen(PolicyDocument.mergeLedgerKey(for: $0))
+            }
+            joined.locks += document.locks.filter {
+                takeEntryIfActiveAndUnseen(PolicyDocument.mergeLedgerKey(for: $0))
+            }
+        }
+        joined.epoch = ordered.map(\.document.epoch).max() ?? joined.epoch
+        joined.ledger = ConcurrentPolicyMergeLedger(epoch: joined.epoch, rulesSince: joined.rulesSince)
+        joined.ledger?.turns = turns.filter { $0.value.count > 1 }
+        return joined
+    }
+
+    /// Makes this document the successor of all policies in `held`. A lock or revocation of a held policy counts as withdrawn if
+    /// this document omits it.
+    ///
+    /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
+    package mutating func setEpochAndLedger(
+        toSucceed held: [SignedPolicy], rulesChangedAt rulesSince: WallTime?
+    ) {
+        let former = PolicyDocument.mergeConcurrentPolicies(held)
+        epoch = (held.map(\.document.epoch).max() ?? 0) + 1
+        var since = rulesSince ?? former?.rulesSince ?? issuedAt
+        if rulesSince != nil, let former { since = max(since, former.rulesSince + .milliseconds(1)) }
+        var next = ConcurrentPolicyMergeLedger(epoch: epoch, rulesSince: since)
+        next.turns = former?.changeCounts ?? [:]
+        ledger = next
+        next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
+        ledger = next
+        // List the replaced policies in `settles`. A process of an earlier release that holds one of those policies then accepts
+        // this policy in its place.
+        var heads = held.map(\.head)
+        for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
+        where !heads.contains(head) {
+            heads.append(head)
+        }
+        settles = Array(heads.prefix(Limits.policySettlesMaximum))
+    }
+}
+
+// MARK: - Encoding
+
+extension ConcurrentPolicyMergeLedger {
+    var item: CBOR {
+        .array([
+            .unsigned(epoch), rulesSince.item,
+            .array(
+                turns.keys.sorted { $0.lexicographicallyPrecedes($1) }.compactMap { id in
+                    turns[id].map { ConcurrentPolicyMergeLedger.encodeChangeCount(id, $0) }
+                }),
+        ])
+    }
+
+    private static func encodeChangeCount(_ id: [UInt8], _ turns: EntryChangeCount) -> CBOR {
+        guard let until = turns.until else { return .array([.bytes(id), .unsigned(turns.count)]) }
+        return .array([.bytes(id), .unsigned(turns.count), until.item])
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "ledger", count: 3)
+        try self.init(epoch: fields.unsigned(0), rulesSince: fields.wallTime(1))
+        for item in try fields.array(2, atMost: Limits.policyRevocationsMaximum) {
+            let row = try CBORFields(array: item, of: "ledger", atMost: 3)
+            turns[try row.bytes(0, count: 16)] = try EntryChangeCount(
+                count: row.unsigned(1, in: 2...UInt64(UInt32.max)), until: row.has(2) ? row.wallTime(2) : nil)
+        }
+    }
+}
+
+extension WallTime {
+    fileprivate static let latest = WallTime(milliseconds: .max)
+}

@@ -1,0 +1,195 @@
+// The admission rules for outside clients. The sidecar's port proxy evaluates them on its own thread, for each new connection and
+// again whenever they change.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct PortProxyAdmissionRules: Hashable, Sendable {
+    /// An entry of `publish`, with the part of the current admission decision that is the same for all clients.
+    package struct Entry: Hashable, Sendable {
+        package var publication: PortPublication
+        package var decision: Decision
+        /// The workload and port to which the published port forwards, or nil if it leads to this workload.
+        package var way: PortForwardingTarget?
+
+        package init(publication: PortPublication, decision: Decision, way: PortForwardingTarget? = nil) {
+            self.publication = publication
+            self.decision = decision
+            self.way = way
+        }
+    }
+
+    package var entries: [Entry]
+    /// The workload's own address; nil before its first certificate.
+    package var own: IPAddress?
+    /// The workload's own IPv6 address, if it has IPv6.
+    package var ownV6: IPAddress?
+
+    package init(entries: [Entry] = [], own: IPAddress? = nil, ownV6: IPAddress? = nil) {
+        self.entries = entries
+        self.own = own
+        self.ownV6 = ownV6
+    }
+
+    /// Returns the target to which a port of this workload forwards its clients, or nil if they are for this workload itself.
+    package func forwardingTarget(of port: ServicePort) -> PortForwardingTarget? {
+        entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
+    }
+
+    /// Decides whether a client may use a `publish` entry that forwards to a callee. Searches `entries` for `line` instead of
+    /// taking an index, because the list may have changed.
+    package func clientAdmissionDecision(_ line: PortPublication, client: IPAddress) -> Decision {
+        let index = entries.firstIndex {
+            $0.publication.sharesSocket(with: line) && $0.publication.callee == line.callee
+                && $0.publication.target == line.target
+        }
+        return index.map { clientAdmissionDecision(entryIndex: $0, client: client) } ?? .unpublished
+    }
+
+    /// Decides whether a client may connect through the `publish` entry at `index`.
+    package func clientAdmissionDecision(entryIndex index: Int, client: IPAddress) -> Decision {
+        let entry = entries[index]
+        guard entry.decision.isAllowed, !entry.publication.from.isEmpty else { return entry.decision }
+        guard entry.publication.from.contains(where: { $0.contains(client) }) else {
+            return .deny("not in from of publish[\(index)] \(entry.publication.spelling)")
+        }
+        return entry.decision
+    }
+}
+
+extension Decision {
+    /// The denial for clients of a port that a configuration reload has unpublished.
+    package static let unpublished = Decision.deny("published no more")
+}
+
+/// The port proxy's report on an outside client.
+package struct OutsideClientEventReport: Hashable, Sendable {
+    package enum Event: Hashable, Sendable {
+        case opened
+        case closed(CloseReason)
+        case refused(CloseReason)
+    }
+
+    package var event: Event
+    package var client: Endpoint
+    /// The workload's port.
+    package var port: ServicePort
+    package var rule: String
+    /// Bytes sent to the client, and received from it.
+    package var sent: UInt64
+    package var received: UInt64
+    package var milliseconds: UInt64
+    /// The workload that serves `port`, or nil if that is the reporting sidecar's own workload.
+    package var callee: WorkloadName?
+
+    package init(
+        _ event: Event, client: Endpoint, port: ServicePort, rule: String, sent: UInt64 = 0,
+        received: UInt64 = 0, milliseconds: UInt64 = 0, callee: WorkloadName? = nil
+    ) {
+        self.callee = callee
+        self.event = event
+        self.client = client
+        self.port = port
+        self.rule = rule
+        self.sent = sent
+        self.received = received
+        self.milliseconds = milliseconds
+    }
+}
+
+extension PolicyQuery {
+    /// Returns the policy query for a flow inside the mesh. Some callers forward outside clients: a gateway, the sites server and
+    /// the callee's port relay. A flow from such a caller is also checked as if it came from outside clients.
+    package static func forInMeshFlow(
+        from: PolicySubject, to: PolicySubject, port: ServicePort, isInspected: Bool? = nil
+    ) -> PolicyQuery {
+        var question = PolicyQuery(from: from, to: to, port: port)
+        question.isInspected = isInspected
+        guard from.workload.isSystemWorkload else { return question }
+        let outside: PolicySubject = .outside
+        if from.workload == .sites {
+            // Of the rules for outside clients, apply only the deny rules. A rule that allows outside clients at a workload's
+            // published ports doesn't give access to the workload's sites.
+            var clients = PolicyQuery(from: outside, to: to, port: port)
+            clients.mayAllow = false
+            question.beside = [clients]
+            return question
+        }
+        let portRelay = to.workload.portRelay
+        let others =
+            from.workload == .gateway
+            ? [outside, PolicySubject(portRelay)] : from.workload == portRelay ? [outside] : []
+        question.beside = others.map { PolicyQuery(from: $0, to: to, port: port) }
+        return question
+    }
+
+    /// Returns the policy query for outside clients that connect through a `publish` entry. Returns nil if the entry has only
+    /// local clients, which don't count as outside clients. The query covers both the workload that publishes the port and the
+    /// workload to which the port forwards.
+    package static func forOutsideClients(
+        at publication: PortPublication, of configuration: WorkloadConfiguration,
+        ownSubject own: PolicySubject
+    ) -> PolicyQuery? {
+        guard !configuration.isLocalOnlyPublishedPort(publication) else { return nil }
+        let outside: PolicySubject = .outside
+        let port = ServicePort(publication.target, publication.port.protocol)
+        var entry = PolicyQuery(from: outside, to: own, port: port)
+        entry.isInspected = port.protocol == .tcp && configuration.httpPort(forProgramPort: port.port) != nil
+        guard let way = configuration.targetWorkloadAndPort(ofPublishedPort: publication) else {
+            return entry
+        }
+        var question = PolicyQuery(
+            from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
+        // The gateway has replaced the port relay (the workload that opened published ports in earlier releases). So rules that
+        // name a workload's port relay also apply to the gateway.
+        let portRelay = PolicyQuery(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
+        question.beside = [own.workload == .gateway ? portRelay : entry]
+        return question
+    }
+}
+
+extension Authorizer {
+    /// Decides whether outside clients may connect through a `publish` entry. In policy rules, these clients are named
+    /// `outside/clients`. The policy is checked for both the workload that publishes the port and the workload to which the port
+    /// forwards.
+    package func outsideClientDecision(for publication: PortPublication, entryIndex index: Int, at now: Now)
+        -> Decision
+    {
+        guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
+        guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
+        let relayed =
+            publication.callee == nil
+            ? configuration.targetWorkloadAndPort(ofPublishedPort: publication) : nil
+        let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
+        let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
+        guard
+            let question = PolicyQuery.forOutsideClients(
+                at: publication, of: configuration, ownSubject: standing.subject)
+        else {
+            return named
+        }
+        return restrictByPolicy(question, configDecision: named, at: now)
+    }
+
+    /// Returns a denial if the policy forbids forwarding an outside client to the instance that reported `port`, or else nil. The
+    /// policy's request rules for outside clients can be enforced only if that instance inspects HTTP requests and knows where
+    /// they come from.
+    package func policyDenialOfOutsideClient(
+        forwardedBy line: PortPublication, to port: PortAccessDecisions.Port, at now: Now
+    ) -> Decision? {
+        guard policy != nil, port.http == nil || !port.knowsOrigins, let standing,
+            var question = PolicyQuery.forOutsideClients(
+                at: line, of: configuration, ownSubject: standing.subject)
+        else { return nil }
+        question.isInspected = false
+        let decision: Decision = restrictByPolicy(question, configDecision: .allow(""), at: now)
+        guard !decision.isAllowed else { return nil }
+        return port.http == nil || decision.reason != .policy ? decision : .deny(RefusalAdvice.unknownOrigin)
+    }
+}
+
+extension PolicySubject {
+    /// The subject that represents all clients outside the mesh in policy rules.
+    package static let outside: PolicySubject = PolicySubject(.outsideClients)
+}
